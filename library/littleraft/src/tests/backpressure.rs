@@ -235,3 +235,39 @@ fn write_overload_does_not_exhaust_the_read_budget() {
     cluster.pass(TIMEOUT);
     assert_eq!(outcomes(reads).into_iter().find_map(Result::err), None);
 }
+
+/// Without backpressure, the backlog would exceed the timeout after five seconds.
+#[test]
+fn twice_the_read_capacity_keeps_reads_and_writes_succeeding() {
+    const READS: u32 = 2_400;
+    let (mut cluster, node, _) = <Cluster>::start_with(1, |_| {});
+    let host = &cluster.nodes[node].tasks.host;
+    host.set_cost(Operation::Read, 10 * TICK);
+    let (mut reads, mut writes) = (Vec::new(), Vec::new());
+    for number in 0..READS {
+        reads.push(
+            cluster.nodes[node]
+                .replica
+                .read(|_| Operation::Read.perform()),
+        );
+        writes.extend(burst(&mut cluster, node, usize::from(number % 100 == 0)));
+        cluster.pass(5 * TICK);
+    }
+    let capacity = READS as usize / 2;
+    let served = Vec::from_iter(reads.iter().map(Pending::is_ready));
+    cluster.pass(TIMEOUT);
+    let results = outcomes(reads);
+    let is_busy = |error: &ReadError| *error == Unavailable::Busy.into();
+    assert!(
+        results
+            .iter()
+            .filter_map(|result| result.as_ref().err())
+            .all(is_busy)
+    );
+    let in_time = results
+        .iter()
+        .zip(served)
+        .filter(|(result, is_served)| result.is_ok() && *is_served);
+    assert!(in_time.count() > capacity * 9 / 10);
+    assert_all_succeed(&mut cluster, writes);
+}

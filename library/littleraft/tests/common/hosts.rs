@@ -3,21 +3,20 @@
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
-use std::{fs, io, thread};
+use std::time::Duration;
+use std::{fs, io};
 
 use littleraft::disk::{Disk, RealDisk};
 use littleraft::error::{JoinError, JoinRejection, ReadError, StartError, StopReason, Unavailable};
 use littleraft::membership::{MemberChange, Role, Witness};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
-use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Replica};
 
 use super::store::{Mode, Store};
 use super::{
-    Dir, Journal, TIMEOUT, Watchdog, await_start, members, outcome, test_builder, test_config,
-    timing, until,
+    Dir, Journal, TIMEOUT, VirtualTime, Watchdog, await_start, members, outcome, test_builder,
+    test_config, time, timing, until,
 };
 
 /// The first command of a cluster, whose text is used to locate it in the log and in snapshots.
@@ -32,8 +31,8 @@ const HOST_COUNT: u64 = 5;
 pub struct Hosts {
     dir: Dir,
     addresses: Vec<(u64, String)>,
-    /// The transport, unless it is TCP.
-    hub: Option<MemoryCluster>,
+    /// The simulated clock and network, unless the replicas use threads and TCP.
+    hub: Option<VirtualTime>,
     /// The warnings and repair events, each with its host.
     reports: Arc<Mutex<Vec<(u64, String)>>>,
     stops: RefCell<Vec<Box<dyn FnOnce()>>>,
@@ -41,18 +40,19 @@ pub struct Hosts {
 }
 
 impl Hosts {
-    /// Returns hosts that are connected by a custom transport.
+    /// Returns hosts on virtual time, whose volumes are on the real disk.
     pub fn new() -> Self {
         let addresses = (1..=HOST_COUNT).map(|host| (host, format!("host-{host}")));
-        Self::with(addresses.collect(), Some(MemoryCluster::new()))
+        Self::with(addresses.collect(), Some(VirtualTime::start()))
     }
 
     /// Like [`new`](Self::new), with addresses at which a sole initial member waits for pings.
     pub fn remote() -> Self {
         let addresses = (1..=HOST_COUNT).map(|host| (host, format!("host-{host}:7001")));
-        Self::with(addresses.collect(), Some(MemoryCluster::new()))
+        Self::with(addresses.collect(), Some(VirtualTime::start()))
     }
 
+    /// Returns hosts on real time.
     pub fn tcp() -> Self {
         Self::with(members(HOST_COUNT), None)
     }
@@ -62,7 +62,7 @@ impl Hosts {
         test(&Self::tcp());
     }
 
-    fn with(addresses: Vec<(u64, String)>, hub: Option<MemoryCluster>) -> Self {
+    fn with(addresses: Vec<(u64, String)>, hub: Option<VirtualTime>) -> Self {
         Self {
             dir: Dir::new("hosts"),
             addresses,
@@ -73,7 +73,7 @@ impl Hosts {
         }
     }
 
-    pub fn hub(&self) -> &MemoryCluster {
+    pub fn hub(&self) -> &VirtualTime {
         self.hub.as_ref().expect("transport should not be TCP")
     }
 
@@ -116,7 +116,7 @@ impl Hosts {
             .timing(timing())
             .observer(record);
         match &self.hub {
-            Some(hub) => builder.cluster(hub.link(host)),
+            Some(hub) => hub.attach(host, builder),
             None => builder,
         }
     }
@@ -184,7 +184,7 @@ impl Hosts {
     /// Stops `replica` at the end of the test, before its volume is deleted.
     pub fn track<M: RawStateMachine>(&self, replica: Replica<M>) -> Replica<M> {
         let handle = replica.clone();
-        let stop = move || drop(handle.stop().wait_timeout(TIMEOUT));
+        let stop = move || drop(time::timeout(TIMEOUT, handle.stop()));
         self.stops.borrow_mut().push(Box::new(stop));
         replica
     }
@@ -310,15 +310,15 @@ pub fn await_status<M: RawStateMachine>(
     replica: &Replica<M>,
     condition: impl Fn(&Status) -> bool,
 ) -> Status {
-    let started_at = Instant::now();
+    let started_at = time::now();
     loop {
         let status = replica.status();
         if condition(&status) {
             return status;
         }
-        let is_possible = status.stopped.is_none() && started_at.elapsed() < TIMEOUT;
+        let is_possible = status.stopped.is_none() && time::now() - started_at < TIMEOUT;
         assert!(is_possible, "unexpected status: {status:?}");
-        thread::sleep(Duration::from_millis(2));
+        time::sleep(Duration::from_millis(2));
     }
 }
 
@@ -366,17 +366,17 @@ pub fn await_healthy(replica: &Replica<Journal>) {
 /// Returns the result of a linearizable read, which is retried until the replica has a leader.
 #[track_caller]
 pub fn read<M: RawStateMachine, T: Send + 'static>(replica: &Replica<M>, read: fn(&M) -> T) -> T {
-    let started_at = Instant::now();
+    let started_at = time::now();
     loop {
         match outcome(replica.read(read)) {
             Ok(value) => return value,
             Err(error) => {
                 let is_possible =
-                    error != Unavailable::Stopped.into() && started_at.elapsed() < TIMEOUT;
+                    error != Unavailable::Stopped.into() && time::now() - started_at < TIMEOUT;
                 assert!(is_possible, "{error}: {:?}", replica.status());
             }
         }
-        thread::sleep(Duration::from_millis(2));
+        time::sleep(Duration::from_millis(2));
     }
 }
 

@@ -1,15 +1,16 @@
-//! Shared test helpers, including a state machine that stores every command and an in-memory
-//! cluster.
+//! Shared test helpers, including a state machine that stores every command.
 #![allow(dead_code, missing_docs)]
 
 pub mod durable;
 pub mod faulty_disk;
 pub mod filter;
 pub mod hosts;
+pub mod journals;
 pub mod log;
 pub mod proxy;
 pub mod store;
 pub mod straggler;
+pub mod time;
 
 use std::io::{self, Read, Write as _};
 use std::net::TcpListener;
@@ -18,28 +19,36 @@ use std::str::{self, FromStr};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Once};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, panic, thread};
 
 use littleraft::config::{Config, Timing};
-use littleraft::disk::{Disk, MemoryDisk, RealDisk};
+use littleraft::disk::{Disk, RealDisk};
 use littleraft::error::{
     ChangeError, MembersError, ProposeError, StartError, Unavailable, UnknownCause,
 };
-use littleraft::membership::{MemberChange, Membership, ReplicaId};
+use littleraft::membership::{MemberChange, Membership};
 use littleraft::raw::{Bytes, Encoding, InMemory, LeaderQuery, RawStateMachine};
 use littleraft::request::{Committed, ProposeOptions};
-use littleraft::status::State;
-use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
+
+// Not every test binary uses each fixture.
+#[allow(unused_imports)]
+pub use self::journals::Journals;
+pub use self::time::VirtualTime;
 
 /// The timeout for every expected event. It only detects hangs.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns a builder whose request timeout is long enough for several elections on a busy host.
+/// Returns a builder whose request timeout is long enough for several elections on a busy host. If
+/// this thread has a [`VirtualTime`], the replica runs on that.
 pub fn test_builder<M: RawStateMachine>(id: u64) -> Builder<M> {
     omit_backtraces_of_injected_panics();
-    Replica::builder(id).config(test_config(|_| {}))
+    let builder = Replica::builder(id).config(test_config(|_| {}));
+    match VirtualTime::current() {
+        Some(cluster) => cluster.attach(id, builder),
+        None => builder,
+    }
 }
 
 /// Returns the configuration of [`test_builder`], with the changes that `change` makes.
@@ -65,8 +74,7 @@ fn omit_backtraces_of_injected_panics() {
     });
 }
 
-/// Returns the timing for tests in which replicas must detect a failure or restart. Other tests use
-/// [`TestCluster::new`].
+/// Returns the timing for tests in which replicas must detect a failure or restart.
 pub fn timing() -> Timing {
     timing_with_election(Duration::from_millis(500))
 }
@@ -160,58 +168,16 @@ pub fn prepared<M: Send>(machine: M) -> impl FnMut() -> M + Send {
 /// Waits until `condition` returns a value. Panics after `TIMEOUT`.
 #[track_caller]
 pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let started_at = Instant::now();
+    let started_at = time::now();
     loop {
         if let Some(found) = condition() {
             return found;
         }
         assert!(
-            started_at.elapsed() < TIMEOUT,
+            time::now() - started_at < TIMEOUT,
             "timed out waiting for: {what}"
         );
-        thread::sleep(Duration::from_millis(2));
-    }
-}
-
-/// Runs a check that depends on real time, such as the absence of an election. A failure is final,
-/// unless an independent thread observed that the host stalled this process or its disk during the
-/// check. The result is then discarded, because a replica must step down in that case.
-pub fn check_without_stall(mut check: impl FnMut() -> Result<(), String>) {
-    const STALL: Duration = Duration::from_millis(100);
-    let dir = Dir::new("stall");
-    fs::create_dir(&dir.0).expect("directory should be creatable");
-    until("a check during which the host does not stall", || {
-        let mut file = fs::File::create(dir.0.join("probe")).expect("file should be creatable");
-        let (running, ended) = channel::<()>();
-        let mut woke_at = Instant::now();
-        let has_stalled = thread::spawn(move || {
-            loop {
-                let wait = ended.recv_timeout(STALL / 10);
-                let synced = file.write_all(&[0]).and_then(|()| file.sync_data());
-                synced.expect("disk should work");
-                let is_late = woke_at.elapsed() > STALL;
-                if is_late || wait == Err(RecvTimeoutError::Disconnected) {
-                    return is_late;
-                }
-                woke_at = Instant::now();
-            }
-        });
-        let result = check();
-        drop(running);
-        let has_stalled = has_stalled.join().expect("thread should not panic");
-        if let Err(failure) = &result {
-            assert!(has_stalled, "{failure}");
-            println!("the host stalled, so this result is discarded: {failure}");
-        }
-        result.ok()
-    });
-}
-
-/// Returns an error if an election has taken place since `term`.
-pub fn check_term<M: RawStateMachine>(replica: &Replica<M>, term: u64) -> Result<(), String> {
-    match replica.status().term {
-        current if current == term => Ok(()),
-        current => Err(format!("an election changed term {term} to {current}")),
+        time::sleep(Duration::from_millis(2));
     }
 }
 
@@ -236,135 +202,10 @@ impl Watchdog {
     }
 }
 
-/// An in-memory cluster whose replicas can be stopped and restarted.
-pub struct TestCluster {
-    pub hub: MemoryCluster,
-    pub disks: Vec<MemoryDisk>,
-    pub replicas: Vec<Option<Replica<Journal>>>,
-    /// This field must be dropped last.
-    _watchdog: Watchdog,
-}
-
-impl TestCluster {
-    /// Starts a cluster whose leader changes only by a leadership transfer.
-    pub fn new(count: u64) -> Self {
-        Self::with(count, |builder| builder)
-    }
-
-    /// Like [`new`](Self::new), with changes to each builder.
-    pub fn with(count: u64, adjust: impl Fn(Builder<Journal>) -> Builder<Journal>) -> Self {
-        let cluster = Self::with_elections(count, adjust);
-        // A sole voter never loses its leadership.
-        if count > 1 {
-            cluster.disable_elections();
-        }
-        cluster
-    }
-
-    /// Starts a cluster for a test that needs an election timeout to expire, for example so that a
-    /// follower learns of its removal. On a busy host, its leader can change at any time.
-    pub fn with_elections(
-        count: u64,
-        adjust: impl Fn(Builder<Journal>) -> Builder<Journal>,
-    ) -> Self {
-        let mut cluster = Self {
-            hub: MemoryCluster::new(),
-            disks: (0..count).map(|_| MemoryDisk::new()).collect(),
-            replicas: (0..count).map(|_| None).collect(),
-            _watchdog: Watchdog::new(),
-        };
-        for id in 1..=count {
-            cluster.start_with(id, Journal::default(), &adjust);
-        }
-        cluster.running().for_each(await_entry);
-        cluster
-    }
-
-    /// Sets an election timeout that is longer than any wait.
-    pub fn disable_elections(&self) {
-        let long = timing_with_election(2 * TIMEOUT);
-        until("the long timeout is committed", || {
-            outcome(self.at(self.leader()).set_timing(long)).ok()
-        });
-        until("all replicas use the long timeout", || {
-            let mut statuses = self.running().map(Replica::status);
-            statuses.all(|status| status.timing == long).then_some(())
-        });
-    }
-
-    pub fn builder(&self, id: u64) -> Builder<Journal> {
-        test_builder::<Journal>(id)
-            .members((1..=self.disks.len() as u64).map(|id| (id, id.to_string())))
-            .timing(timing())
-            .disk(self.disks[id as usize - 1].clone())
-            .cluster(self.hub.link(id))
-    }
-
-    pub fn start_with(
-        &mut self,
-        id: u64,
-        machine: Journal,
-        adjust: impl Fn(Builder<Journal>) -> Builder<Journal>,
-    ) {
-        let replica = adjust(self.builder(id))
-            .start(prepared(machine))
-            .expect("replica should start");
-        self.replicas[id as usize - 1] = Some(replica);
-    }
-
-    pub fn start(&mut self, id: u64) {
-        self.start_with(id, Journal::default(), |builder| builder);
-    }
-
-    pub fn kill(&mut self, id: u64) {
-        stop(self.replicas[id as usize - 1].take());
-    }
-
-    pub fn at(&self, id: u64) -> &Replica<Journal> {
-        self.replicas[id as usize - 1]
-            .as_ref()
-            .expect("replica should be running")
-    }
-
-    pub fn running(&self) -> impl Iterator<Item = &Replica<Journal>> {
-        self.replicas.iter().flatten()
-    }
-
-    /// Waits for a leader that a majority follows, and returns its id.
-    pub fn leader(&self) -> u64 {
-        until("a leader", || {
-            let leader = self
-                .running()
-                .map(Replica::status)
-                .filter(|status| status.state == State::Leader)
-                .max_by_key(|status| status.term)?;
-            let followers = self
-                .running()
-                .map(Replica::status)
-                .filter(|status| status.leader == Some(leader.id) && status.term == leader.term)
-                .count();
-            (followers > self.replicas.len() / 2).then_some(leader.id.0)
-        })
-    }
-
-    /// Waits for a replica that follows the leader, and returns its id.
-    pub fn follower(&self) -> u64 {
-        until("a follower", || {
-            let leader = Some(ReplicaId(self.leader()));
-            let mut all = self.running().map(Replica::status);
-            let follower = all.find(|status| Some(status.id) != leader && status.leader == leader);
-            follower.map(|status| status.id.0)
-        })
-    }
-}
-
 /// Waits for the outcome. Panics after `TIMEOUT`.
 #[track_caller]
 pub fn outcome<T, E>(pending: littleraft::Pending<T, E>) -> Result<T, E> {
-    match pending.wait_timeout(TIMEOUT) {
-        Ok(outcome) => outcome,
-        Err(_) => panic!("timed out waiting for an operation"),
-    }
+    time::timeout(TIMEOUT, pending).expect("operation should not time out")
 }
 
 /// Asserts that the replica cannot commit a command. The command may still be applied later.
@@ -373,7 +214,7 @@ pub fn assert_proposal_times_out(replica: &Replica<Journal>) {
     let options = ProposeOptions::new().timeout(Duration::from_millis(300));
     match response(replica.propose_with("times out".into(), options)) {
         Err(ProposeError::Unknown(UnknownCause::Timeout)) => {}
-        // On a busy host, the timeout can expire before the command is sent.
+        // On a busy host with real threads, the timeout can expire before the command is sent.
         Err(ProposeError::Unavailable(Unavailable::NoLeader)) => {}
         other => panic!("expected a timeout, got {other:?}"),
     }

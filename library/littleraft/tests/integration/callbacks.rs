@@ -11,12 +11,13 @@ use littleraft::raw::{
     self, Bytes, Encoding, Entry, EntryKind, LeaderQuery, LibraryState, LogId, Snapshot,
 };
 use littleraft::request::ProposeOptions;
-use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use littleraft_core::{Codec, SnapshotMeta};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{Dir, outcome, short_timing, stop, test_builder, test_config, until};
+use crate::common::{
+    Dir, VirtualTime, outcome, short_timing, stop, test_builder, test_config, until,
+};
 
 #[derive(Default, Serialize, Deserialize)]
 struct App {
@@ -69,18 +70,15 @@ impl StateMachine for App {
     }
 }
 
-fn builder(dir: &Dir, hub: &MemoryCluster) -> Builder<App> {
+fn builder(dir: &Dir) -> Builder<App> {
     test_builder(1)
         .members([(1, "one")])
         .data_dir(&dir.0)
-        .cluster(hub.link(1))
         .timing(short_timing())
 }
 
 fn start(dir: &Dir) -> Replica<App> {
-    builder(dir, &MemoryCluster::new())
-        .start(App::default)
-        .unwrap()
+    builder(dir).start(App::default).unwrap()
 }
 
 #[test]
@@ -96,8 +94,9 @@ fn snapshot_excludes_later_changes_of_shared_data() {
 
 #[test]
 fn panic_in_a_read_only_callback_fails_only_its_request() {
-    let (dir, hub) = (Dir::new("query-panic"), MemoryCluster::new());
-    let builder = builder(&dir, &hub).config(test_config(|config| {
+    let _time = VirtualTime::start();
+    let dir = Dir::new("query-panic");
+    let builder = builder(&dir).config(test_config(|config| {
         config.digest_interval = Duration::from_millis(20)
     }));
     let replica = builder.start(App::default).unwrap();
@@ -116,6 +115,7 @@ fn panic_in_a_read_only_callback_fails_only_its_request() {
 
 #[test]
 fn panic_in_a_timer_names_its_entry() {
+    let _time = VirtualTime::start();
     let dir = Dir::new("timer-panic");
     let replica = start(&dir);
     let set = replica.propose_with(Command::SetTimer { panics: true }, ProposeOptions::new());
@@ -134,6 +134,7 @@ fn panic_in_a_timer_names_its_entry() {
 
 #[test]
 fn failing_snapshots_appear_in_the_status() {
+    let _time = VirtualTime::start();
     let dir = Dir::new("snapshot-status");
     let replica = start(&dir);
     for breaks in [true, false] {
@@ -146,6 +147,7 @@ fn failing_snapshots_appear_in_the_status() {
 
 #[test]
 fn retry_with_another_encoding_is_reported_as_applied() {
+    let _time = VirtualTime::start();
     let dir = Dir::new("retry-encoding");
     let replica = start(&dir);
     let options = ProposeOptions::new().request_id(

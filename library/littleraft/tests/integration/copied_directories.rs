@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use crate::common::{
-    Dir, Journal, Watchdog, await_entry, check_term, check_without_stall, copy_dir, members,
-    outcome, stop, test_builder, timing, until,
+    Dir, Journal, VirtualTime, Watchdog, await_entry, copy_dir, members, outcome, stop,
+    test_builder, timing, until,
 };
 use littleraft::status::State;
 use littleraft::{Builder, Replica};
@@ -66,10 +66,7 @@ impl Three {
 
 #[test]
 fn p69_member_restored_from_copy_catches_up() {
-    check_without_stall(restore_member_from_copy);
-}
-
-fn restore_member_from_copy() -> Result<(), String> {
+    let _time = VirtualTime::start();
     let three = Three::new("goes-back");
     let term = three.leader.status().term;
     let copy = three.copy();
@@ -78,7 +75,7 @@ fn restore_member_from_copy() -> Result<(), String> {
     outcome(three.leader.propose("c".into())).expect("proposal should succeed");
     let commands = outcome(restored.read(|journal| journal.commands.clone()));
     assert_eq!(commands.expect("read should succeed"), ["a", "b", "c"]);
-    check_term(&three.leader, term)
+    assert_eq!(three.leader.status().term, term);
 }
 
 #[test]

@@ -64,7 +64,9 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
 
     use littleraft::error::StopReason;
 
-    use crate::common::{Journal, Watchdog, await_start, members, outcome, test_builder, timing};
+    use crate::common::{
+        Journal, VirtualTime, await_start, members, outcome, test_builder, timing,
+    };
 
     let faults: [fn(&Path, &Path) -> io::Result<()>; 3] = [
         |data, away| fs::rename(data, away).and_then(|()| fs::remove_dir_all(away)),
@@ -76,7 +78,7 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
             fs::rename(link.with_extension("new"), link)
         },
     ];
-    let (_watchdog, dir) = (Watchdog::new(), Dir::new("lost-directory"));
+    let (_time, dir) = (VirtualTime::start(), Dir::new("lost-directory"));
     fs::create_dir(&dir.0).expect("creates");
     fs::create_dir(dir.0.join("target")).expect("creates");
     symlink("target", dir.0.join("2")).expect("links");

@@ -6,23 +6,21 @@ use littleraft::Builder;
 use littleraft::disk::{Disk, MemoryDisk};
 use littleraft::error::{StartError, StorageError};
 use littleraft::raw::RawStateMachine;
-use littleraft::transport::MemoryCluster;
 
 use crate::common::durable::{self, Counter};
 use crate::common::faulty_disk::FaultyDisk;
 use crate::common::hosts::{FIRST, await_healthy, commands};
 use crate::common::{
-    Dir, Journal, TestCluster, Watchdog, await_entry, outcome, stop, test_builder, timing,
+    Dir, Journal, Journals, VirtualTime, await_entry, outcome, stop, test_builder, timing,
 };
 
 fn alone<M: RawStateMachine>(disk: impl Disk) -> Builder<M> {
-    let builder = test_builder(1).members([(1, "")]).disk(disk);
-    builder.cluster(MemoryCluster::new().link(1))
+    test_builder(1).members([(1, "")]).disk(disk)
 }
 
 #[test]
 fn replica_restarts_on_a_memory_disk_without_real_files() {
-    let (_watchdog, disk) = (Watchdog::new(), MemoryDisk::new());
+    let (_time, disk) = (VirtualTime::start(), MemoryDisk::new());
     for count in 1..=2 {
         let replica = alone(disk.clone()).start(Journal::default).unwrap();
         assert_eq!(outcome(replica.propose(FIRST.into())), Ok(count));
@@ -33,7 +31,7 @@ fn replica_restarts_on_a_memory_disk_without_real_files() {
 
 #[test]
 fn stopped_replica_closes_its_files() {
-    let (_watchdog, disk) = (Watchdog::new(), FaultyDisk::in_memory());
+    let (_time, disk) = (VirtualTime::start(), FaultyDisk::in_memory());
     let replica = alone(disk.clone()).start(Journal::default).unwrap();
     assert_eq!(outcome(replica.propose(FIRST.into())), Ok(1));
     assert_ne!(disk.open_files(), 0);
@@ -43,7 +41,7 @@ fn stopped_replica_closes_its_files() {
 
 #[test]
 fn layout_is_checked_on_the_custom_disk() {
-    let (_watchdog, disk) = (Watchdog::new(), MemoryDisk::new());
+    let (_time, disk) = (VirtualTime::start(), MemoryDisk::new());
     let start = || alone(disk.clone()).data_dir("data").start(Journal::default);
     let file = Path::new("data/members");
     disk.create_dir(Path::new("data")).unwrap();
@@ -59,6 +57,7 @@ fn layout_is_checked_on_the_custom_disk() {
 
 #[test]
 fn stop_marker_is_read_from_the_custom_disk() {
+    let _time = VirtualTime::start();
     let disk = MemoryDisk::new();
     disk.create_dir(Path::new("data")).unwrap();
     disk.replace_file(Path::new("data/diverged"), b"5").unwrap();
@@ -71,7 +70,7 @@ fn stop_marker_is_read_from_the_custom_disk() {
 
 #[test]
 fn in_memory_state_machine_is_repaired() {
-    let mut cluster = TestCluster::with_elections(3, |builder| builder);
+    let mut cluster = Journals::new(3);
     assert_eq!(outcome(cluster.at(3).propose(FIRST.into())), Ok(1));
     cluster.kill(3);
     let manifest = Path::new("little-raft-3/manifest");
@@ -84,15 +83,14 @@ fn in_memory_state_machine_is_repaired() {
 
 #[test]
 fn durable_state_machine_is_not_repaired() {
-    let (_watchdog, dir) = (Watchdog::new(), Dir::new("custom-disk"));
-    let (hub, disk) = (MemoryCluster::new(), MemoryDisk::new());
+    let (_time, dir) = (VirtualTime::start(), Dir::new("custom-disk"));
+    let disk = MemoryDisk::new();
     let start = |id: u64| {
         test_builder(id)
             .members([(1, "1"), (2, "2"), (3, "3")])
             .timing(timing())
             .data_dir(dir.0.join(id.to_string()))
             .disk(disk.clone())
-            .cluster(hub.link(id))
             .start_durable(|_| Ok(Counter::open(&durable::Disk::default())))
     };
     let [_first, _second, third] = [1, 2, 3].map(|id| start(id).unwrap());

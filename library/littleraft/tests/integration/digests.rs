@@ -10,10 +10,9 @@ use littleraft::disk::MemoryDisk;
 use littleraft::error::StopReason;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::{Campaign, Event, RaftEvent, State};
-use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica};
 
-use crate::common::{Watchdog, outcome, test_builder, test_config, timing, until};
+use crate::common::{VirtualTime, outcome, test_builder, test_config, timing, until};
 
 /// A state machine that sums the lengths of its commands. The sum is shared with the test, which
 /// can corrupt it.
@@ -53,7 +52,7 @@ struct TestCluster {
     states: Vec<Arc<AtomicU64>>,
     /// The number of leadership transfers.
     transfers: Arc<AtomicU64>,
-    _watchdog: Watchdog,
+    _time: VirtualTime,
 }
 
 /// The interval between two comparisons.
@@ -61,7 +60,7 @@ const INTERVAL: Duration = Duration::from_millis(50);
 
 impl TestCluster {
     fn new(count: u64) -> Self {
-        let hub = MemoryCluster::new();
+        let time = VirtualTime::start();
         let states: Vec<Arc<AtomicU64>> = (0..count).map(|_| Arc::default()).collect();
         let transfers = Arc::<AtomicU64>::default();
         let replicas = (1..=count).zip(&states).map(|(id, state)| {
@@ -75,7 +74,6 @@ impl TestCluster {
                 .members((1..=count).map(|id| (id, id.to_string())))
                 .timing(timing())
                 .disk(MemoryDisk::new())
-                .cluster(hub.link(id))
                 .observer(hear)
                 .config(test_config(|config| {
                     config.digest_interval = INTERVAL;
@@ -89,7 +87,7 @@ impl TestCluster {
             replicas: replicas.collect(),
             states,
             transfers,
-            _watchdog: Watchdog::new(),
+            _time: time,
         }
     }
 

@@ -1,13 +1,11 @@
 //! Under steady writes, a distant member always lacks the latest entries, but must get its vote.
 
-use std::sync::Arc;
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::time::{Duration, Instant};
-use std::{io, thread};
+use std::time::Duration;
 
 use littleraft::Replica;
 use littleraft::membership::MemberChange;
-use littleraft::transport::{Cluster, Inbox, Message};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use crate::common::hosts::{Hosts, await_status, await_voters, commands};
 use crate::common::{Journal, outcome, stop, test_config, until};
@@ -15,56 +13,21 @@ use crate::common::{Journal, outcome, stop, test_config, until};
 const ROUND_TRIP: Duration = Duration::from_millis(250);
 const WRITE_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A transport that delays each outgoing message by [`ROUND_TRIP`].
-struct Distant<C> {
-    inner: Arc<C>,
-    queue: Option<Sender<(Instant, String, Box<Message>)>>,
-}
-
-impl<C: Cluster> Cluster for Distant<C> {
-    fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        Arc::get_mut(&mut self.inner).unwrap().start(inbox)?;
-        let (queue, messages) = channel();
-        self.queue = Some(queue);
-        let inner = self.inner.clone();
-        thread::spawn(move || {
-            for (sent_at, address, message) in messages {
-                thread::sleep(ROUND_TRIP.saturating_sub(sent_at.elapsed()));
-                inner.send(&address, message);
-            }
-        });
-        Ok(())
-    }
-
-    fn send(&self, address: &str, message: Box<Message>) {
-        let queue = self.queue.as_ref().unwrap();
-        queue
-            .send((Instant::now(), address.into(), message))
-            .unwrap();
-    }
-
-    fn max_message_bytes(&self) -> usize {
-        self.inner.max_message_bytes()
-    }
-}
-
 fn join_from_afar(hosts: &Hosts, id: u64) -> Replica<Journal> {
-    hosts.start(hosts.joining(id, 1).cluster(Distant {
-        inner: Arc::new(hosts.hub().link(id)),
-        queue: None,
-    }))
+    let builder = hosts.joining(id, 1);
+    hosts.hub().delay(id, ROUND_TRIP / 2);
+    hosts.start(builder)
 }
 
 /// Proposes commands until the returned value is dropped.
-fn write_steadily(replica: &Replica<Journal>) -> Sender<()> {
-    let (running, stopped) = channel();
+fn write_steadily(replica: &Replica<Journal>) -> JoinSet<()> {
     let replica = replica.clone();
-    thread::spawn(move || {
-        while stopped.recv_timeout(WRITE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+    JoinSet::from_iter([async move {
+        loop {
+            sleep(WRITE_INTERVAL).await;
             drop(replica.propose("steady".into()));
         }
-    });
-    running
+    }])
 }
 
 /// Repeats a change that may fail during an election.

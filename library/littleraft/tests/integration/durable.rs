@@ -10,8 +10,8 @@ use littleraft::{Builder, Replica};
 use littleraft_tools::recover::inspect_cluster;
 
 use crate::common::{
-    Dir, Journal, Watchdog, await_entry, await_start, members, outcome, stop, test_builder,
-    test_config, timing, until,
+    Dir, Journal, VirtualTime, Watchdog, await_entry, await_start, members, outcome, stop,
+    test_builder, test_config, timing, until,
 };
 
 fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
@@ -33,7 +33,7 @@ fn commands(replica: &Replica<Journal>) -> Vec<String> {
 
 #[test]
 fn three_replicas_agree_and_survive_restart() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let dir = Dir::new("agree");
     let members = members(3);
     let expected: Vec<String> = (0..50).map(|i| format!("command {i}")).collect();
@@ -56,7 +56,7 @@ fn three_replicas_agree_and_survive_restart() {
 
 #[test]
 fn restart_restores_snapshot_and_replays_log() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let dir = Dir::new("snapshot");
     let members = members(1);
     let start = || {
@@ -103,7 +103,7 @@ fn flip_a_byte(path: &Path) {
 
 #[test]
 fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let dir = Dir::new("damaged-snapshot");
     let members = members(1);
     let start = || {
@@ -178,7 +178,7 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
 /// replica's data.
 #[test]
 fn foreign_snapshot_is_rejected_without_data_loss() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let dirs = [Dir::new("group-a"), Dir::new("group-b")];
     let start = |cluster: &Dir, members: &[(u64, String)]| {
         let builder = builder(1, members, &cluster.0)
@@ -222,7 +222,7 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
 
 #[test]
 fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let dir = Dir::new("panic");
     let members = members(1);
     let builder = || builder(1, &members, &dir.0);
@@ -353,7 +353,7 @@ fn directory_or_port_in_use_is_reported() {
 
 #[test]
 fn cluster_survives_leader_failure() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let dir = Dir::new("failover");
     let members = members(3);
     let mut cluster: Vec<_> = (1..=3)

@@ -7,18 +7,16 @@ use littleraft::Replica;
 use littleraft::disk::{MemoryDisk, RealDisk};
 use littleraft::error::{StartError, StorageError};
 use littleraft::status::State;
-use littleraft::transport::MemoryCluster;
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::log::{is_compacted, offline_log};
 use crate::common::{
-    Dir, Watchdog, await_entry, outcome, stop, test_builder, test_config, timing, until,
+    Dir, VirtualTime, await_entry, outcome, stop, test_builder, test_config, timing, until,
 };
 
 #[test]
 fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
-    let _watchdog = Watchdog::new();
-    let hub = MemoryCluster::new();
+    let _time = VirtualTime::start();
     let logs = [(); 3].map(|()| MemoryDisk::new());
     let disks = [(); 3].map(|()| Disk::default());
     let start = |id: u64| {
@@ -30,7 +28,6 @@ fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
                 config.cache_bytes = 1 << 20;
             }))
             .disk(logs[id as usize - 1].clone())
-            .cluster(hub.link(id))
             .start_any(crate::common::prepared(Counter {
                 padding: 1_500_000,
                 ..Counter::open(&disks[id as usize - 1])
@@ -93,7 +90,7 @@ fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
 /// A durable state machine restarts without snapshots.
 #[test]
 fn durable_state_machine_restarts_after_compaction() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let (dir, disk) = (Dir::new("durable-cut"), Disk::default());
     let start = || {
         test_builder::<Counter>(1)
@@ -101,7 +98,6 @@ fn durable_state_machine_restarts_after_compaction() {
             .timing(timing())
             .config(test_config(|config| config.retained_bytes = Some(1 << 20)))
             .data_dir(&dir.0)
-            .cluster(MemoryCluster::new().link(1))
             .start_any(crate::common::prepared(Counter::open(&disk)))
             .expect("replica should start")
     };
@@ -129,13 +125,12 @@ fn durable_state_machine_restarts_after_compaction() {
 /// more space than everything else on the disk, so the size limit must also be enforced.
 #[test]
 fn durable_state_machine_respects_retained_bytes() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let replica = test_builder::<Counter>(1)
         .members([(1, "")])
         .timing(timing())
         .config(test_config(|config| config.retained_bytes = Some(1 << 20)))
         .disk(MemoryDisk::new())
-        .cluster(MemoryCluster::new().link(1))
         .start_any(crate::common::prepared(Counter::open(&Disk::default())))
         .expect("replica should start");
     let command = vec![0; 100 << 10];
@@ -152,7 +147,11 @@ fn durable_state_machine_respects_retained_bytes() {
 
 #[test]
 fn state_ahead_of_its_own_log_is_corruption() {
-    let (_watchdog, dir, disk) = (Watchdog::new(), Dir::new("durable-ahead"), Disk::default());
+    let (_time, dir, disk) = (
+        VirtualTime::start(),
+        Dir::new("durable-ahead"),
+        Disk::default(),
+    );
     let (log, old_log) = (dir.0.join("log"), dir.0.join("old"));
     let start = |log: &Path| {
         test_builder::<Counter>(1)
@@ -160,7 +159,6 @@ fn state_ahead_of_its_own_log_is_corruption() {
             .timing(timing())
             .config(test_config(|config| config.self_healing = false))
             .data_dir(log)
-            .cluster(MemoryCluster::new().link(1))
             .start_any(crate::common::prepared(Counter::open(&disk)))
     };
     let add_one = |total| {

@@ -8,11 +8,11 @@ use littleraft::disk::MemoryDisk;
 use littleraft::error::StopReason;
 use littleraft::membership::MemberChange;
 use littleraft::status::{Campaign, Event, RaftEvent};
-use littleraft::transport::MemoryCluster;
 
 use crate::common::faulty_disk::FaultyDisk;
 use crate::common::{
-    Dir, Journal, Watchdog, await_start, members, outcome, stop, test_builder, timing, until,
+    Dir, Journal, VirtualTime, Watchdog, await_start, members, outcome, stop, test_builder, timing,
+    until,
 };
 
 /// All observed events, each with the id of its replica.
@@ -86,7 +86,7 @@ fn fsyncs_round_trips_and_traffic_are_reported() {
 /// The transport's threads also report events.
 #[test]
 fn panicking_observer_does_not_stop_replica() {
-    let (_watchdog, dir) = (Watchdog::new(), Dir::new("panics"));
+    let (_time, dir) = (VirtualTime::start(), Dir::new("panics"));
     let cluster = members(3);
     let replicas = cluster.iter().map(|(id, _)| {
         let is_first = *id == 1;
@@ -111,15 +111,14 @@ fn panicking_observer_does_not_stop_replica() {
 
 #[test]
 fn disk_full_and_disk_free_are_reported() {
-    let (_watchdog, events, disk) = (
-        Watchdog::new(),
+    let (_time, events, disk) = (
+        VirtualTime::start(),
         EventLog::default(),
         FaultyDisk::in_memory(),
     );
     let replica = test_builder::<Journal>(1)
         .members([(1, "one")])
         .disk(disk.clone())
-        .cluster(MemoryCluster::new().link(1))
         .observer(events.listener(1))
         .start(Journal::default)
         .expect("replica should start");
@@ -180,12 +179,12 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
 /// The transport gives no hint here, and it also stays up during a repair.
 #[test]
 fn stopping_leader_notifies_its_followers() {
-    let (events, hub) = (EventLog::default(), MemoryCluster::new());
+    let _time = VirtualTime::start();
+    let events = EventLog::default();
     let builder = |id| {
         let election = Duration::from_secs(100);
         test_builder(id)
             .disk(MemoryDisk::new())
-            .cluster(hub.link(id))
             .observer(events.listener(id))
             .timing(Timing {
                 election,

@@ -4,11 +4,11 @@ use littleraft::error::ReadError;
 use littleraft::raw::EntryKind;
 use littleraft::request::ProposeOptions;
 
-use crate::common::{TestCluster, outcome, test_config, until};
+use crate::common::{Journals, outcome, test_config, until};
 
 #[test]
 fn follower_exports_applied_commands_in_order() {
-    let cluster = TestCluster::new(3);
+    let cluster = Journals::new(3);
     let (leader, follower) = (cluster.at(cluster.leader()), cluster.at(cluster.follower()));
     let propose = |number: usize| {
         // These commands are large enough to require several exports.
@@ -33,7 +33,7 @@ fn follower_exports_applied_commands_in_order() {
 
 /// Proposes 30 commands, taking a snapshot after each command. Returns the index of the tenth
 /// command from the end.
-fn write_and_compact(cluster: &TestCluster) -> u64 {
+fn write_and_compact(cluster: &Journals) -> u64 {
     let replica = cluster.at(1);
     for _ in 0..30 {
         outcome(replica.propose("+".into())).expect("proposal should succeed");
@@ -43,13 +43,13 @@ fn write_and_compact(cluster: &TestCluster) -> u64 {
 }
 
 /// Returns the index of the first entry in an export that starts at `index`.
-fn first_exported(cluster: &TestCluster, index: u64) -> Result<u64, ReadError> {
+fn first_exported(cluster: &Journals, index: u64) -> Result<u64, ReadError> {
     outcome(cluster.at(1).export_entries(index, 1)).map(|entries| entries[0].position.index)
 }
 
 #[test]
 fn export_of_a_compacted_entry_fails() {
-    let cluster = TestCluster::new(1);
+    let cluster = Journals::new(1);
     let index = write_and_compact(&cluster);
     assert_eq!(
         first_exported(&cluster, index),
@@ -59,7 +59,7 @@ fn export_of_a_compacted_entry_fails() {
 
 #[test]
 fn retention_keeps_entries_that_snapshots_cover() {
-    let cluster = TestCluster::with(1, |builder| {
+    let cluster = Journals::with(1, |builder| {
         builder.config(test_config(|config| config.retained_entries = Some(10)))
     });
     let index = write_and_compact(&cluster);

@@ -134,7 +134,7 @@ fn stop_during_a_bootstrap_needs_no_second_initialize() {
     let accepts_nobody = |body: &Body| !matches!(body, Body::JoinReply(reply) if matches!(reply.outcome, JoinOutcome::Accepted(_)));
     let founder = hosts
         .idle(1)
-        .cluster(Filter(hosts.hub().link(1), accepts_nobody));
+        .cluster(Filter(hosts.hub().transport(1), accepts_nobody));
     let replicas = [founder, hosts.idle(2), hosts.idle(3)].map(|builder| hosts.start(builder));
     outcome(replicas[0].initialize(hosts.members(3))).unwrap();
     assert_eq!(replicas[1].status().cluster_id, 0);

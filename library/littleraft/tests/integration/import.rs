@@ -12,7 +12,9 @@ use crate::common::hosts::{
     Hosts, await_rejection, await_status, await_voters, commands, with_token,
 };
 use crate::common::store::{Mode, Store, total};
-use crate::common::{Journal, TIMEOUT, await_entry, copy_dir, outcome, stop, test_config, until};
+use crate::common::{
+    Journal, TIMEOUT, await_entry, copy_dir, outcome, stop, test_config, time, until,
+};
 
 /// Bootstraps a cluster of three, with an imported total of 100.
 fn imported(hosts: &Hosts) -> [Replica<Store>; 3] {
@@ -203,7 +205,7 @@ fn diverged_importer_rejoins_after_it_is_wiped() {
     let reason = until("the stop", || {
         drop(second.propose(0));
         let stopped = first.status_when(|status| status.stopped.is_some());
-        stopped.wait_timeout(TIMEOUT / 6).ok()?.unwrap().stopped
+        time::timeout(TIMEOUT / 6, stopped)?.unwrap().stopped
     });
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
     assert_eq!([&second, &third].map(total), [100; 2]);

@@ -57,7 +57,7 @@ fn repair_discards_what_the_factory_returns() {
 fn bootstrap_only(hosts: &Hosts) {
     let is_joining = |body: &Body| matches!(body, Body::Join(_) | Body::JoinReply(_));
     let without_elections = [1, 2, 3].map(|id| {
-        let transport = Filter(hosts.hub().link(id), is_joining);
+        let transport = Filter(hosts.hub().transport(id), is_joining);
         start(hosts, hosts.initial(id, 3).cluster(transport), "original")
     });
     without_elections.iter().for_each(await_entry);
@@ -109,7 +109,7 @@ fn cluster_survives_losing_its_founder_before_the_first_entry() {
 #[test]
 fn state_that_exceeds_the_limit_can_still_be_imported() {
     let hosts = Hosts::new();
-    let large = "x".repeat(3 << 20);
+    let large = "x".repeat(9 << 20);
     match hosts.initial(1, 1).start(factory(&large)) {
         Err(StartError::Config(text)) => assert!(text.contains("`Builder::import`"), "{text}"),
         other => panic!("{other:?}"),

@@ -10,12 +10,11 @@ use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
 use littleraft::status::ApplyError;
-use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::log::is_compacted;
-use crate::common::{Dir, Watchdog, outcome, stop, test_builder, test_config, timing, until};
+use crate::common::{Dir, VirtualTime, outcome, stop, test_builder, test_config, timing, until};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Operation {
@@ -103,18 +102,18 @@ impl Host {
 
     fn start_alone(&self, dir: &Dir) -> Replica<Faulty> {
         let builder = test_builder(1).members([(1, "")]).data_dir(&dir.0);
-        let replica = self.start(builder.cluster(MemoryCluster::new().link(1)));
+        let replica = self.start(builder);
         outcome(replica.read(|_| ())).unwrap();
         replica
     }
 
-    fn start_member(&self, id: u64, network: &MemoryCluster) -> Replica<Faulty> {
+    fn start_member(&self, id: u64) -> Replica<Faulty> {
         let builder = test_builder(id).members([(1, "1"), (2, "2"), (3, "3")]);
         let builder = builder.config(test_config(|config| {
             config.retained_entries = Some(10);
             config.cache_bytes = 1 << 20;
         }));
-        self.start(builder.cluster(network.link(id)))
+        self.start(builder)
     }
 }
 
@@ -131,7 +130,7 @@ fn count(replica: &Replica<Faulty>) -> u64 {
 
 #[test]
 fn failed_command_is_retried_without_repeating_others() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let (host, dir) = (Host::default(), Dir::new("retry-apply"));
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Apply, ErrorKind::Other);
@@ -151,7 +150,7 @@ fn failed_command_is_retried_without_repeating_others() {
 
 #[test]
 fn commit_is_retried_on_a_full_disk() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let (host, dir) = (Host::default(), Dir::new("retry-commit"));
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Commit, ErrorKind::StorageFull);
@@ -165,7 +164,7 @@ fn commit_is_retried_on_a_full_disk() {
 
 #[test]
 fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let (host, dir) = (Host::default(), Dir::new("retry-stop"));
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Apply, ErrorKind::StorageFull);
@@ -182,7 +181,7 @@ fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
 
 #[test]
 fn corruption_and_failed_sync_stop_the_replica() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     for (operation, kind) in [
         (Operation::Apply, ErrorKind::InvalidData),
         (Operation::Commit, ErrorKind::Other),
@@ -202,9 +201,9 @@ fn corruption_and_failed_sync_stop_the_replica() {
 
 #[test]
 fn paused_leader_transfers_leadership() {
-    let _watchdog = Watchdog::new();
-    let (network, hosts) = (MemoryCluster::new(), <[Host; 3]>::default());
-    let replicas = [1, 2, 3].map(|id| hosts[id as usize - 1].start_member(id, &network));
+    let _time = VirtualTime::start();
+    let hosts = <[Host; 3]>::default();
+    let replicas = [1, 2, 3].map(|id| hosts[id as usize - 1].start_member(id));
     let leader = until("a leader", || replicas[0].status().leader);
     let old = leader.0 as usize - 1;
     let other = &replicas[(old + 1) % 3];
@@ -223,9 +222,9 @@ fn paused_leader_transfers_leadership() {
 
 #[test]
 fn snapshot_is_restored_once_there_is_space() {
-    let _watchdog = Watchdog::new();
-    let (network, hosts) = (MemoryCluster::new(), <[Host; 3]>::default());
-    let start = |id: u64| hosts[id as usize - 1].start_member(id, &network);
+    let _time = VirtualTime::start();
+    let hosts = <[Host; 3]>::default();
+    let start = |id: u64| hosts[id as usize - 1].start_member(id);
     let [first, second, third] = [1, 2, 3].map(start);
     assert_eq!(count(&third), 0);
     stop([third]);

@@ -6,11 +6,11 @@ use littleraft::error::{JoinError, ProposeError, StopReason};
 use littleraft::status::State;
 
 use crate::common::hosts::{Hosts, await_joining};
-use crate::common::{Journal, TestCluster, outcome, until};
+use crate::common::{Journal, Journals, outcome, until};
 
 #[test]
 fn leadership_waits_until_earlier_terms_are_applied() {
-    let mut cluster = TestCluster::new(3);
+    let mut cluster = Journals::on_threads(3);
     let (old, new) = (cluster.leader(), cluster.follower());
     let slow = Journal::default();
     let (stuck, is_stuck) = (slow.stuck.clone(), slow.is_stuck.clone());
@@ -50,17 +50,10 @@ fn leadership_waits_until_earlier_terms_are_applied() {
 
 #[test]
 fn deposed_leader_is_notified_and_fenced() {
-    let cluster = TestCluster::with_elections(3, |builder| builder);
-    let (old, leadership) = until("a leader applies a command", || {
-        let id = cluster.leader();
-        let leadership = cluster.at(id).leadership();
-        let leadership = leadership
-            .wait_timeout(crate::common::timing().election)
-            .ok()?
-            .ok()?;
-        outcome(leadership.propose("in time".into())).ok()?;
-        Some((id, leadership))
-    });
+    let cluster = Journals::new(3);
+    let old = cluster.leader();
+    let leadership = outcome(cluster.at(old).leadership()).unwrap();
+    outcome(leadership.propose("in time".into())).unwrap();
     let lost = leadership.lost();
     cluster.hub.isolate(old);
     assert_eq!(outcome(lost), Ok(()));
@@ -86,7 +79,7 @@ fn deposed_leader_is_notified_and_fenced() {
 
 #[test]
 fn stop_ends_leadership_with_its_reason() {
-    let cluster = TestCluster::new(1);
+    let cluster = Journals::new(1);
     let leadership = outcome(cluster.at(1).leadership()).expect("replica should be elected");
     let lost = leadership.lost();
     assert!(!lost.is_ready());

@@ -20,7 +20,7 @@ use littleraft::{Builder, Context, Replica};
 
 use crate::common::hosts::{SHORT_TIMEOUT, await_status, await_voters};
 use crate::common::{
-    Dir, Watchdog, await_entry, await_start, members, outcome, stop, test_builder, test_config,
+    Dir, VirtualTime, await_entry, await_start, members, outcome, stop, test_builder, test_config,
     timing, until,
 };
 
@@ -191,7 +191,7 @@ struct Three {
     members: Vec<(u64, String)>,
     adjust: Adjust,
     dir: Dir,
-    _watchdog: Watchdog,
+    _time: VirtualTime,
 }
 
 impl Three {
@@ -206,7 +206,7 @@ impl Three {
             members: members(3),
             adjust: Box::new(adjust),
             dir: Dir::new(name),
-            _watchdog: Watchdog::new(),
+            _time: VirtualTime::start(),
         };
         three.replicas = Vec::from([1, 2, 3].map(|id| three.start(id).expect("starts")));
         three.replicas.iter().for_each(await_entry);

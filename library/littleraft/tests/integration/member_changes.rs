@@ -8,7 +8,7 @@ use littleraft::membership::{MemberChange, Membership};
 use crate::common::hosts::{Hosts, await_healthy, await_status};
 use crate::common::log::stored_entry;
 use crate::common::{
-    Dir, Journal, TestCluster, await_start, members, outcome, reduce_voters, stop, test_builder,
+    Dir, Journal, Journals, await_start, members, outcome, reduce_voters, stop, test_builder,
     timing, until,
 };
 
@@ -17,10 +17,9 @@ fn voters(membership: &Membership) -> Vec<u64> {
 }
 
 /// Starts a new replica, which becomes a member once it is added.
-fn joining(test_cluster: &TestCluster, id: u64) -> Replica<Journal> {
+fn joining(id: u64) -> Replica<Journal> {
     let builder = test_builder(id).idle(id);
     let builder = builder.disk(MemoryDisk::new()).timing(timing());
-    let builder = builder.cluster(test_cluster.hub.link(id));
     builder
         .start(Journal::default)
         .expect("replica should start")
@@ -35,9 +34,9 @@ fn history(replica: &Replica<Journal>) -> Vec<Membership> {
 
 #[test]
 fn replacement_swaps_voters_in_one_step() {
-    let test_cluster = TestCluster::with_elections(3, |builder| builder);
+    let test_cluster = Journals::new(3);
     let (leader, old) = (test_cluster.leader(), test_cluster.follower());
-    let new = joining(&test_cluster, 4);
+    let new = joining(4);
     let change = MemberChange::new().replace(old, 4, "4");
     let members = outcome(test_cluster.at(leader).change_members(change))
         .expect("replacement should succeed");
@@ -105,7 +104,7 @@ fn status_reports_whether_the_others_form_a_majority() {
 
 #[test]
 fn follower_can_remove_itself() {
-    let test_cluster = TestCluster::with_elections(3, |builder| builder);
+    let test_cluster = Journals::new(3);
     let follower = test_cluster.follower();
     let away = MemberChange::new().remove(follower);
     let left = reduce_voters(test_cluster.at(follower), away);

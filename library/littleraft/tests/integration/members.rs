@@ -12,7 +12,7 @@ use littleraft::membership::{MemberChange, ReplicaId, Role};
 use littleraft::status::State;
 
 use crate::common::{
-    Dir, Journal, TestCluster, await_entry, members, outcome, reduce_voters, test_builder, timing,
+    Dir, Journal, Journals, await_entry, members, outcome, reduce_voters, test_builder, timing,
     until,
 };
 
@@ -128,7 +128,7 @@ fn propose_until(stop: &AtomicBool, replica: &Replica<Journal>) -> Vec<String> {
 
 #[test]
 fn leader_that_removes_itself_transfers_leadership_and_stops() {
-    let cluster = TestCluster::new(3);
+    let cluster = Journals::new(3);
     let leader = cluster.leader();
     let left = reduce_voters(cluster.at(leader), MemberChange::new().remove(leader));
     assert_eq!(left.members.len(), 2);
@@ -152,7 +152,7 @@ fn leader_that_removes_itself_transfers_leadership_and_stops() {
 
 #[test]
 fn invalid_changes_are_rejected_with_reason() {
-    let cluster = TestCluster::new(3);
+    let cluster = Journals::new(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     outcome(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
     let version = cluster.at(leader).status().members_version;
@@ -190,7 +190,7 @@ fn invalid_changes_are_rejected_with_reason() {
 
 #[test]
 fn leadership_returns_to_preferred_member_and_timing_is_shared() {
-    let mut cluster = TestCluster::with_elections(3, |builder| builder);
+    let mut cluster = Journals::new(3);
     let (leader, preferred) = (cluster.leader(), cluster.follower());
     let prefer = MemberChange::new().set_priority(preferred, 5);
     outcome(cluster.at(leader).change_members(prefer)).expect("change should succeed");
@@ -219,7 +219,7 @@ fn leadership_returns_to_preferred_member_and_timing_is_shared() {
 
 #[test]
 fn stopping_leader_transfers_leadership() {
-    let mut cluster = TestCluster::new(3);
+    let mut cluster = Journals::new(3);
     let leader = cluster.leader();
     cluster.kill(leader);
     let successor = cluster.leader();
@@ -231,7 +231,7 @@ fn stopping_leader_transfers_leadership() {
 /// call. The call must therefore be able to return as soon as the change is committed.
 #[test]
 fn addition_can_complete_once_committed() {
-    let cluster = TestCluster::new(3);
+    let cluster = Journals::new(3);
     let change = MemberChange::new().add(4, "nobody").no_wait_for_promotion();
     let joined = outcome(cluster.at(cluster.follower()).change_members(change))
         .expect("replica should be added");

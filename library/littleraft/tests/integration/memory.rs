@@ -1,6 +1,6 @@
 //! Single-process clusters with in-memory storage.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use littleraft::Builder;
 use littleraft::error::{ProposeError, TransferError};
@@ -8,11 +8,11 @@ use littleraft::membership::ReplicaId;
 use littleraft::request::ProposeOptions;
 
 use crate::common::log::is_compacted;
-use crate::common::{Journal, TestCluster, outcome, response, test_config, until};
+use crate::common::{Journal, Journals, outcome, response, test_config, time, until};
 
 #[test]
 fn writes_on_any_replica_are_visible_on_all() {
-    let cluster = TestCluster::new(3);
+    let cluster = Journals::new(3);
     for id in 1..=3 {
         let length = outcome(cluster.at(id).propose(format!("from {id}").into()))
             .expect("proposal should succeed");
@@ -29,14 +29,14 @@ fn writes_on_any_replica_are_visible_on_all() {
 
 #[test]
 fn single_replica_is_a_majority() {
-    let cluster = TestCluster::new(1);
+    let cluster = Journals::new(1);
     assert_eq!(outcome(cluster.at(1).propose("a".into())), Ok(1));
     assert_eq!(outcome(cluster.at(1).read(|_| ())), Ok(()));
 }
 
 #[test]
 fn cluster_survives_failover_and_old_leader_rejoins() {
-    let mut cluster = TestCluster::with_elections(3, |builder| builder);
+    let mut cluster = Journals::new(3);
     let leader = cluster.leader();
     assert_eq!(outcome(cluster.at(leader).propose("before".into())), Ok(1));
     cluster.kill(leader);
@@ -52,7 +52,7 @@ fn cluster_survives_failover_and_old_leader_rejoins() {
 
 #[test]
 fn leadership_transfer_is_visible_in_status() {
-    let cluster = TestCluster::new(3);
+    let cluster = Journals::new(3);
     let leader = cluster.leader();
     let mut seen = 0;
     let mut next = || {
@@ -92,7 +92,7 @@ fn leadership_transfer_is_visible_in_status() {
 
 #[test]
 fn transfer_without_target_picks_another_voter() {
-    let cluster = TestCluster::new(3);
+    let cluster = Journals::new(3);
     let leader = cluster.leader();
     let to_itself = cluster.at(leader).transfer_leadership(Some(leader.into()));
     assert_eq!(outcome(to_itself), Ok(ReplicaId(leader)));
@@ -102,7 +102,7 @@ fn transfer_without_target_picks_another_voter() {
 
 #[test]
 fn transfer_without_other_voters_fails() {
-    let cluster = TestCluster::new(1);
+    let cluster = Journals::new(1);
     cluster.leader();
     let error = outcome(cluster.at(1).transfer_leadership(None));
     assert!(
@@ -113,7 +113,7 @@ fn transfer_without_other_voters_fails() {
 
 #[test]
 fn timing_can_change_at_run_time() {
-    let cluster = TestCluster::new(3);
+    let cluster = Journals::new(3);
     let leader = cluster.leader();
     let slow = littleraft::config::Timing {
         heartbeat: std::time::Duration::from_secs(1),
@@ -124,11 +124,7 @@ fn timing_can_change_at_run_time() {
         heartbeat: slow.election,
         election: slow.heartbeat,
     };
-    cluster
-        .at(leader)
-        .set_timing(useless)
-        .wait()
-        .expect_err("timing should be rejected");
+    outcome(cluster.at(leader).set_timing(useless)).expect_err("timing should be rejected");
     assert_eq!(outcome(cluster.at(leader).propose("on".into())), Ok(1));
 }
 
@@ -140,7 +136,7 @@ fn snapshot_transfer_respects_rate_limit() {
             config.snapshot_rate = Some(500_000);
         }))
     };
-    let mut cluster = TestCluster::with_elections(3, slowly);
+    let mut cluster = Journals::with(3, slowly);
     let straggler = cluster.follower();
     cluster.kill(straggler);
     let leader = cluster.leader();
@@ -153,7 +149,7 @@ fn snapshot_transfer_respects_rate_limit() {
         outcome(cluster.at(leader).propose(command.into())).expect("a majority should be up");
         (count >= 100 && is_compacted(cluster.at(leader), 10)).then_some(())
     });
-    let started_at = Instant::now();
+    let started_at = time::now();
     cluster.start_with(straggler, Journal::default(), slowly);
     until("the replica has caught up", || {
         let restored = outcome(
@@ -164,13 +160,13 @@ fn snapshot_transfer_respects_rate_limit() {
         .ok()?;
         (restored.value >= count).then_some(())
     });
-    let (took, least) = (started_at.elapsed(), Duration::from_millis(400));
+    let (took, least) = (time::now() - started_at, Duration::from_millis(400));
     assert!(took > least, "{took:?} for more than 300 kB at 500 kB/s");
 }
 
 #[test]
 fn proposal_for_other_term_is_not_applied() {
-    let cluster = TestCluster::new(3);
+    let cluster = Journals::new(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let current = cluster.at(leader).status().term;
     for (count, id) in (1..).zip([leader, follower]) {

@@ -14,7 +14,7 @@ use littleraft_core::message::Body;
 use minicbor::data::Type;
 use minicbor::{Decode, Decoder, Encode, Encoder};
 
-use crate::common::{Journal, TestCluster, outcome, until};
+use crate::common::{Journal, Journals, outcome, until};
 use crate::message_examples::messages;
 
 /// The number of the additional fields, which no type has used.
@@ -145,7 +145,7 @@ impl<C: Cluster> Cluster for MixedVersions<C> {
 fn next_version_follows_and_leads_in_the_same_cluster() {
     let (hub, undecodable) = (MemoryCluster::new(), Arc::<AtomicUsize>::default());
     let started = AtomicU64::new(0);
-    let cluster = TestCluster::with(3, |builder| {
+    let cluster = Journals::with(3, |builder| {
         builder.cluster(MixedVersions {
             link: hub.link(started.fetch_add(1, Ordering::Relaxed) + 1),
             undecodable: undecodable.clone(),

@@ -6,9 +6,8 @@ use littleraft::disk::MemoryDisk;
 use littleraft::error::{ProposeError, Unavailable, UnknownCause};
 use littleraft::request::ProposeOptions;
 use littleraft::status::Status;
-use littleraft::transport::MemoryCluster;
 
-use crate::common::{Journal, TIMEOUT, TestCluster, Watchdog, outcome, test_builder, timing};
+use crate::common::{Journal, Journals, TIMEOUT, VirtualTime, outcome, test_builder, timing};
 
 fn timeout(time: Duration) -> ProposeOptions {
     ProposeOptions::new().timeout(time)
@@ -16,7 +15,7 @@ fn timeout(time: Duration) -> ProposeOptions {
 
 #[test]
 fn command_without_leader_times_out() {
-    let cluster = TestCluster::with_elections(3, |builder| builder);
+    let cluster = Journals::new(3);
     let leader = cluster.leader();
     let first = outcome(
         cluster
@@ -55,13 +54,10 @@ fn command_without_leader_times_out() {
 
 #[test]
 fn stop_completes_all_pending_operations() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let alone = test_builder(1).members([(1, "1"), (2, "2")]);
     let alone = alone.disk(MemoryDisk::new()).timing(timing());
-    let replica = alone.cluster(MemoryCluster::new().link(1));
-    let replica = replica
-        .start(Journal::default)
-        .expect("replica should start");
+    let replica = alone.start(Journal::default).expect("replica should start");
     let proposed = replica.propose_with("x".into(), timeout(TIMEOUT));
     let never = replica.status_when(|status| status.leader.is_some());
     outcome(replica.stop()).expect("replica should stop cleanly");

@@ -20,9 +20,7 @@ use littleraft::status::Event;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
 
-use crate::common::{
-    TIMEOUT, TestCluster, outcome, stop, test_builder, test_config, timing, until,
-};
+use crate::common::{Journals, TIMEOUT, outcome, stop, test_builder, test_config, timing, until};
 
 /// A state machine whose clones share their flags and counters.
 #[derive(Clone, Default)]
@@ -287,7 +285,7 @@ fn concurrent_waiters_receive_the_final_status() {
 
 #[test]
 fn unrealistically_short_timeouts_are_rejected() {
-    let cluster = TestCluster::new(1);
+    let cluster = Journals::on_threads(1);
     for (heartbeat, election) in [(50, 400), (999, 100_000), (1_000, 9_999)] {
         let timing = Timing {
             heartbeat: Duration::from_micros(heartbeat),
@@ -347,7 +345,7 @@ fn stop_cancels_verifying_a_typed_snapshot() {
 #[test]
 fn timeouts_free_the_proposal_queue() {
     const LIMIT: usize = 64 << 10;
-    let cluster = TestCluster::with(3, |builder| {
+    let cluster = Journals::on_threads_with(3, |builder| {
         builder.config(test_config(|config| config.uncommitted_bytes = LIMIT))
     });
     let follower = cluster.at(cluster.follower());

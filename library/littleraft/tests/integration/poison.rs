@@ -7,29 +7,26 @@ use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
 use littleraft::request::ProposeOptions;
-use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::{
-    Dir, Journal, Watchdog, outcome, prepared, response, stop, test_builder, timing, until,
+    Dir, Journal, VirtualTime, outcome, prepared, response, stop, test_builder, timing, until,
 };
 
 /// Replicas with data directories.
 struct TestCluster {
-    hub: MemoryCluster,
     dir: Dir,
     count: u64,
-    _watchdog: Watchdog,
+    _time: VirtualTime,
 }
 
 impl TestCluster {
     fn new(name: &str, count: u64) -> Self {
         Self {
-            hub: MemoryCluster::new(),
             dir: Dir::new(&format!("poison-{name}")),
             count,
-            _watchdog: Watchdog::new(),
+            _time: VirtualTime::start(),
         }
     }
 
@@ -38,7 +35,6 @@ impl TestCluster {
             .members((1..=self.count).map(|id| (id, format!("place {id}"))))
             .timing(timing())
             .data_dir(self.dir.0.join(id.to_string()))
-            .cluster(self.hub.link(id))
     }
 
     /// Starts a replica that panics on the command `panic`, unless it is `corrected`.

@@ -1,7 +1,7 @@
 //! Linearizable reads, lease reads, reads at an index and stale reads.
 
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use littleraft::Builder;
 use littleraft::config::Timing;
@@ -9,14 +9,14 @@ use littleraft::error::{ProposeError, ReadError, Unavailable, UnknownCause};
 use littleraft::request::ProposeOptions;
 
 use crate::common::{
-    Journal, TIMEOUT, TestCluster, assert_proposal_times_out, outcome, response, test_config,
+    Journal, Journals, TIMEOUT, assert_proposal_times_out, outcome, response, test_config, time,
     timing, until,
 };
 
 #[test]
 fn read_at_least_sees_write_on_any_replica() {
     // The last read waits for this timeout.
-    let test_cluster = TestCluster::with(3, |builder| {
+    let test_cluster = Journals::with(3, |builder| {
         builder.config(test_config(|config| {
             config.timeout = Duration::from_secs(5)
         }))
@@ -38,10 +38,10 @@ fn read_at_least_sees_write_on_any_replica() {
 
 #[test]
 fn isolated_leader_serves_no_read_or_query() {
-    let cluster = TestCluster::new(3);
+    let cluster = Journals::new(3);
     let leader = cluster.at(cluster.leader());
     assert_eq!(outcome(leader.read(|_| ())), Ok(()));
-    cluster.hub.isolate(leader.id());
+    cluster.hub.isolate(leader.id().0);
     let (read, query) = (leader.read(|_| ()), leader.query_leader("count"));
     assert_proposal_times_out(leader);
     assert!(!read.is_ready(), "no quorum has confirmed the read");
@@ -53,7 +53,7 @@ fn isolated_leader_serves_no_read_or_query() {
 
 #[test]
 fn any_replica_can_query_the_leader() {
-    let mut test_cluster = TestCluster::new(3);
+    let mut test_cluster = Journals::new(3);
     let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
     let term = test_cluster.at(leader).status().term;
     for asks in [leader, follower] {
@@ -79,7 +79,7 @@ fn any_replica_can_query_the_leader() {
 
 #[test]
 fn stale_read_reports_time_since_last_contact() {
-    let mut test_cluster = TestCluster::new(3);
+    let mut test_cluster = Journals::new(3);
     let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
     outcome(test_cluster.at(leader).propose("x".into())).expect("proposal should succeed");
     let token = test_cluster.at(leader).status().applied;
@@ -116,14 +116,14 @@ fn stale_read_reports_time_since_last_contact() {
 
 #[test]
 fn followers_apply_without_a_heartbeat() {
-    let cluster = TestCluster::new(3);
+    let cluster = Journals::new(3);
     let leader = cluster.at(cluster.leader());
     let silent = Timing {
         heartbeat: TIMEOUT,
         election: 10 * TIMEOUT,
     };
     outcome(leader.set_timing(silent)).expect("timing should be valid");
-    let started_at = Instant::now();
+    let started_at = time::now();
     // The first write may still be followed by a heartbeat at the previous interval.
     for _ in 0..3 {
         outcome(leader.propose("x".into())).expect("proposal should succeed");
@@ -135,7 +135,7 @@ fn followers_apply_without_a_heartbeat() {
                 .then_some(())
         });
     }
-    assert!(started_at.elapsed() < silent.heartbeat);
+    assert!(time::now() - started_at < silent.heartbeat);
 }
 
 /// With a lease, the leader skips the round of heartbeats, so unresponsive followers do not delay a
@@ -152,7 +152,7 @@ fn lease_read_needs_no_round_trip() {
             (config.lease_duration, config.clock_drift) = (Some(longest), drift)
         }))
     };
-    let mut test_cluster = TestCluster::with_elections(3, leases);
+    let mut test_cluster = Journals::with(3, leases);
     let leader = until("a leader", || {
         let mut running = test_cluster.running();
         let leader =
@@ -180,7 +180,7 @@ fn read_after_blocked_command_times_out() {
     let machine = Journal::default();
     let (hangs, is_stuck) = (machine.stuck.clone(), machine.is_stuck.clone());
     hangs.store(true, Ordering::SeqCst);
-    let mut test_cluster = TestCluster::new(1);
+    let mut test_cluster = Journals::on_threads(1);
     test_cluster.kill(1);
     let soon = |builder: Builder<Journal>| {
         builder.config(test_config(|config| {

@@ -18,7 +18,7 @@ use crate::common::hosts::Hosts;
 use crate::common::log::offline_log;
 use crate::common::store::{Mode, total};
 use crate::common::{
-    Dir, Journal, Watchdog, await_entry, copy_dir, members, outcome, stop, test_builder,
+    Dir, Journal, VirtualTime, await_entry, copy_dir, members, outcome, stop, test_builder,
     test_config, timing, until,
 };
 
@@ -76,7 +76,7 @@ fn accept() -> Recovery {
 /// replicas later restart without affecting the recovered cluster, and a new replica joins it.
 #[test]
 fn p59_survivor_continues_alone_and_rejects_old_members() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let at = Dir::new("recover");
     let everybody = members(4);
     let old = &everybody[..3];
@@ -192,7 +192,7 @@ fn p59_survivor_continues_alone_and_rejects_old_members() {
 /// reports such entries.
 #[test]
 fn recovery_commits_uncommitted_entries() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let at = Dir::new("recover-uncommitted");
     let everybody = members(3);
     let mut test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
@@ -243,7 +243,7 @@ fn receive(at: &Dir, from: u64, to: u64) -> LogId {
 /// log to that snapshot.
 #[test]
 fn recovery_uses_received_snapshot_ahead_of_log() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let at = Dir::new("recover-ahead");
     let everybody = members(3);
     let mut test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
@@ -294,7 +294,7 @@ fn recovery_uses_received_snapshot_ahead_of_log() {
 
 #[test]
 fn durable_state_machine_resumes_with_new_membership() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let at = Dir::new("recover-durable");
     let everybody = members(3);
     let disks = [(); 3].map(|()| Disk::default());
@@ -357,7 +357,7 @@ fn rejection(at: &Path) -> String {
 
 #[test]
 fn unrecoverable_directory_is_rejected_with_reason() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let at = Dir::new("recover-refused");
     let everybody = members(3);
     let nothing = rejection(&dir(&at, 9));
@@ -389,7 +389,11 @@ fn unrecoverable_directory_is_rejected_with_reason() {
 
 #[test]
 fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
-    let (_watchdog, at, everybody) = (Watchdog::new(), Dir::new("recover-state-ahead"), members(3));
+    let (_time, at, everybody) = (
+        VirtualTime::start(),
+        Dir::new("recover-state-ahead"),
+        members(3),
+    );
     let test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
     test_cluster.iter().for_each(await_entry);
     assert_eq!(outcome(test_cluster[2].propose("first".into())), Ok(1));

@@ -13,7 +13,7 @@ use crate::common::hosts::{
 };
 use crate::common::store::{Mode, total};
 use crate::common::{
-    Journal, TIMEOUT, TestCluster, await_entry, copy_dir, outcome, stop, test_config, timing, until,
+    Journal, Journals, TIMEOUT, await_entry, copy_dir, outcome, stop, test_config, timing, until,
 };
 
 #[test]
@@ -57,7 +57,7 @@ fn first_proposal_of_a_wiped_member_succeeds() {
 
 #[test]
 fn wiped_member_rejoins_with_a_custom_disk_and_without_self_healing() {
-    let mut cluster = TestCluster::with_elections(3, |builder| builder);
+    let mut cluster = Journals::new(3);
     assert_eq!(outcome(cluster.at(1).propose(FIRST.into())), Ok(1));
     cluster.kill(3);
     cluster.disks[2] = MemoryDisk::new();

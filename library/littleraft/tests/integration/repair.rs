@@ -208,10 +208,16 @@ fn repairs_have_a_daily_limit() {
 #[test]
 fn repeated_repair_backs_off() {
     let hosts = Hosts::new();
-    stop(hosts.three());
+    let replicas = hosts.three();
+    let now = replicas[2]
+        .status()
+        .time
+        .duration_since(UNIX_EPOCH)
+        .unwrap();
+    stop(replicas);
     hosts.corrupt_log(3);
     // Just below the daily limit, the backoff is almost a minute.
-    let (repairer, now) = (Repairer::new(hosts.data(3)), UNIX_EPOCH.elapsed().unwrap());
+    let repairer = Repairer::new(hosts.data(3));
     let mut file = repairer.member_file().unwrap().unwrap();
     (0..99).for_each(|_| file.begin_repair("a test".into(), now, Some("corrupt/0".into())));
     let (identity, members) = (file.identity, file.members.clone());

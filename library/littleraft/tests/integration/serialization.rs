@@ -8,18 +8,15 @@ use littleraft::error::{ProposeError, ReadError};
 use littleraft::raw::Encoding;
 use littleraft::request::ProposeOptions;
 use littleraft::status::Event;
-use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::common::{TIMEOUT, outcome, stop, test_builder, test_config, timing};
+use crate::common::{VirtualTime, outcome, stop, test_builder, test_config, timing, until};
 
 fn builder<M: StateMachine>(disk: &MemoryDisk) -> Builder<M> {
     let builder = test_builder(1).members([(1, "")]).timing(timing());
-    builder
-        .disk(disk.clone())
-        .cluster(MemoryCluster::new().link(1))
+    builder.disk(disk.clone())
 }
 
 /// A state machine that stores its commands and responds with their count.
@@ -46,6 +43,7 @@ struct Post {
 
 #[test]
 fn undecodable_command_is_rejected() {
+    let _time = VirtualTime::start();
     let replica = builder(&MemoryDisk::new())
         .start(|| List(Vec::new()))
         .unwrap();
@@ -59,6 +57,7 @@ fn undecodable_command_is_rejected() {
 
 #[test]
 fn tagged_enum_with_an_address_survives_log_and_snapshot() {
+    let _time = VirtualTime::start();
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
     #[serde(tag = "type")]
     enum Service {
@@ -138,6 +137,7 @@ const DEFECTS: [(Defect, &str); 4] = [
 
 #[test]
 fn failed_snapshot_keeps_the_log() {
+    let _time = VirtualTime::start();
     for (defect, expected) in DEFECTS {
         let disk = MemoryDisk::new();
         let start = || {
@@ -175,11 +175,14 @@ fn snapshotting(disk: &MemoryDisk) -> (Replica<Fragile<true>>, Receiver<String>)
 
 #[test]
 fn failed_automatic_snapshot_is_reported() {
+    let _time = VirtualTime::start();
     for (defect, expected) in DEFECTS {
         let disk = MemoryDisk::new();
         let (replica, warnings) = snapshotting(&disk);
         assert_eq!(outcome(replica.propose(Some(defect))), Ok(1));
-        while !warnings.recv_timeout(TIMEOUT).unwrap().contains(expected) {}
+        until(expected, || {
+            warnings.try_iter().find(|text| text.contains(expected))
+        });
         assert_eq!(outcome(replica.propose(Some(defect))), Ok(2));
         assert_eq!(outcome(replica.stop()), Ok(()));
         assert_eq!(outcome(snapshotting(&disk).0.propose(None)), Ok(3));
@@ -188,6 +191,7 @@ fn failed_automatic_snapshot_is_reported() {
 
 #[test]
 fn opting_out_skips_only_the_decoding() {
+    let _time = VirtualTime::start();
     let replica = builder(&MemoryDisk::new())
         .start(Fragile::<false>::default)
         .unwrap();
@@ -200,6 +204,7 @@ fn opting_out_skips_only_the_decoding() {
 
 #[test]
 fn unserializable_response_fails_only_the_retry() {
+    let _time = VirtualTime::start();
     /// A state machine whose responses fail either to encode or to decode.
     #[derive(Clone, Default, Serialize, Deserialize)]
     struct Counter(u64);
@@ -232,6 +237,7 @@ fn unserializable_response_fails_only_the_retry() {
 
 #[test]
 fn undecodable_initial_state_is_rejected_at_the_start() {
+    let _time = VirtualTime::start();
     let started = builder(&MemoryDisk::new()).start(|| List(vec![Post::default()]));
     let error = started.unwrap_err().to_string();
     assert!(error.contains("missing field `tags`"), "{error}");

@@ -6,11 +6,10 @@ use littleraft::disk::MemoryDisk;
 use littleraft::error::ProposeError;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::request::{ProposeOptions, RequestId, Session};
-use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{Journal, TestCluster, Watchdog, outcome, response, stop, test_builder};
+use crate::common::{Journal, Journals, VirtualTime, outcome, response, stop, test_builder};
 
 fn under(request_id: RequestId) -> ProposeOptions {
     ProposeOptions::new().request_id(request_id)
@@ -26,7 +25,7 @@ fn commands(replica: &Replica<Journal>) -> Vec<String> {
 
 #[test]
 fn p56_retry_on_any_replica_returns_original_response() {
-    let mut cluster = TestCluster::with_elections(3, |builder| builder);
+    let mut cluster = Journals::new(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let mut session = session(cluster.at(follower));
     let (first, second) = (session.next_request_id(), session.next_request_id());
@@ -58,13 +57,12 @@ fn p56_retry_on_any_replica_returns_original_response() {
 
 #[test]
 fn p56_durable_state_machine_persists_sessions() {
-    let _watchdog = Watchdog::new();
-    let (hub, log, disk) = (MemoryCluster::new(), MemoryDisk::new(), Disk::default());
+    let _time = VirtualTime::start();
+    let (log, disk) = (MemoryDisk::new(), Disk::default());
     let start = || {
         test_builder::<Counter>(1)
             .members([(1, "")])
             .disk(log.clone())
-            .cluster(hub.link(1))
             .start_any(crate::common::prepared(Counter::open(&disk)))
             .expect("replica should start")
     };
@@ -109,11 +107,10 @@ impl RawStateMachine for Mute {
 
 #[test]
 fn sessions_require_a_response_encoding() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let replica = test_builder::<Mute>(1)
         .members([(1, "")])
         .disk(MemoryDisk::new())
-        .cluster(MemoryCluster::new().link(1))
         .start(|| Mute)
         .expect("replica should start");
     let rejected = outcome(replica.register_session());

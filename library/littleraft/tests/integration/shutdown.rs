@@ -6,14 +6,14 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::channel;
 use std::thread;
 
-use crate::common::{Dir, Journal, TestCluster, Watchdog, outcome, stop, test_builder, until};
+use crate::common::{Dir, Journal, Journals, Watchdog, outcome, stop, test_builder, until};
 use littleraft::disk::MemoryDisk;
 use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message};
 
 /// A stopping replica still serves pending reads, and a read closure may call `stop` again.
 #[test]
 fn read_can_stop_replica_that_is_already_stopping() {
-    let cluster = TestCluster::new(1);
+    let cluster = Journals::on_threads(1);
     cluster.leader();
     let (begin, started) = channel();
     let (let_go, may_go) = channel();
@@ -39,7 +39,7 @@ fn read_can_stop_replica_that_is_already_stopping() {
 /// Blocking in `drop` would stall a single-threaded async runtime.
 #[test]
 fn dropping_last_handle_does_not_block() {
-    let mut cluster = TestCluster::new(1);
+    let mut cluster = Journals::on_threads(1);
     cluster.kill(1);
     let machine = Journal::default();
     let (hangs, is_stuck) = (machine.stuck.clone(), machine.is_stuck.clone());

@@ -75,7 +75,7 @@ fn state_of_constant_size_never_fills_the_disk() {
 
 #[test]
 fn writes_during_a_slow_snapshot_leave_room_for_it() {
-    let hosts = Hosts::new();
+    let hosts = Hosts::tcp();
     let disk = FaultyDisk::limited(hosts.data(1), 32 * MIB);
     let replica = start_values(&hosts, &disk);
     let stall = disk.snapshot_gate.lock();

@@ -10,7 +10,7 @@ use littleraft::membership::MemberChange;
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_stop, await_voters, commands, remove,
 };
-use crate::common::{Journal, check_without_stall, outcome, stop, until};
+use crate::common::{Journal, outcome, stop, until};
 
 /// Grows a cluster from one member to three, and stops it.
 fn grow_and_stop(hosts: &Hosts) {
@@ -102,17 +102,12 @@ fn first_member_of_a_grown_duplicate_stops() {
 
 #[test]
 fn wiped_first_member_waits_for_pings_and_rejoins() {
-    check_without_stall(|| {
-        let hosts = Hosts::remote();
-        grow_and_stop(&hosts);
-        hosts.wipe(1);
-        let _others = start_others(&hosts);
-        let first = hosts.start(hosts.initial(1, 1));
-        match outcome(first.propose("next".into())) {
-            Ok(2) => Ok(()),
-            other => Err(format!("unexpected outcome: {other:?}")),
-        }
-    });
+    let hosts = Hosts::remote();
+    grow_and_stop(&hosts);
+    hosts.wipe(1);
+    let _others = start_others(&hosts);
+    let first = hosts.start(hosts.initial(1, 1));
+    assert_eq!(outcome(first.propose("next".into())), Ok(2));
 }
 
 #[test]

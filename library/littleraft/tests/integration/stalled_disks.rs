@@ -10,13 +10,13 @@ use littleraft::transport::MemoryCluster;
 use crate::common::faulty_disk::FaultyDisk;
 use crate::common::hosts::{await_status, commands};
 use crate::common::{
-    Journal, TestCluster, assert_proposal_times_out, outcome, prepared, test_builder, until,
+    Journal, Journals, assert_proposal_times_out, outcome, prepared, test_builder, until,
 };
 
 /// Returns a cluster of three and the gates of its disks, starting with the leader's.
-fn gated_cluster() -> (TestCluster, Vec<Arc<Mutex<()>>>) {
+fn gated_cluster() -> (Journals<MemoryCluster>, Vec<Arc<Mutex<()>>>) {
     let gates = RefCell::new(Vec::new());
-    let cluster = TestCluster::with(3, |builder| {
+    let cluster = Journals::on_threads_with(3, |builder| {
         let disk = FaultyDisk::in_memory();
         gates.borrow_mut().push(disk.gate_appends());
         builder.disk(disk)

@@ -1,66 +1,74 @@
 //! Panics, blocking calls, reentrancy and overload on a replica's threads.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use littleraft::config::Timing;
-use littleraft::disk::{Disk, MemoryDisk};
+use littleraft::disk::MemoryDisk;
 use littleraft::error::{ProposeError, ReadError, StopReason, Unavailable, UnknownCause};
 use littleraft::membership::ReplicaId;
 use littleraft::request::ProposeOptions;
-use littleraft::status::{State, Status};
-use littleraft::transport::{Cluster, Inbox, Message};
+use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message};
 use littleraft::{Pending, Replica};
 use littleraft_core::message::Body;
 
 use crate::common::faulty_disk::FaultyDisk;
-use crate::common::{
-    Journal, TIMEOUT, TestCluster, check_term, check_without_stall, outcome, test_builder,
-    test_config, timing, until,
-};
+use crate::common::hosts::await_status;
+use crate::common::{Journal, Journals, TIMEOUT, outcome, test_builder, timing, until};
 
 #[test]
-fn slow_command_does_not_cause_election() {
-    check_without_stall(apply_slow_command);
+fn blocked_state_machines_delay_neither_heartbeats_nor_commits() {
+    let (cluster, switches) = cluster_with_switches();
+    let leader = cluster.at(cluster.leader());
+    switches
+        .iter()
+        .for_each(|(stuck, _)| stuck.store(true, Ordering::SeqCst));
+    let slow = leader.propose("stuck".into());
+    for (_, is_stuck) in &switches {
+        until("the state machine is blocked", || {
+            is_stuck.load(Ordering::SeqCst).then_some(())
+        });
+    }
+    let before = leader.status().last_index;
+    let next = leader.propose("next".into());
+    for replica in cluster.running() {
+        await_status(replica, |status| status.committed > before);
+        // The log is idle now, so only a heartbeat can renew the contact.
+        let idle_since = Instant::now();
+        until("a heartbeat", || {
+            let idle = idle_since.elapsed();
+            (replica.status().since_last_contact < idle / 2).then_some(())
+        });
+    }
+    switches
+        .iter()
+        .for_each(|(stuck, _)| stuck.store(false, Ordering::SeqCst));
+    assert_eq!([outcome(slow), outcome(next)], [Ok(1), Ok(2)]);
 }
 
-fn apply_slow_command() -> Result<(), String> {
-    let mut test_cluster = TestCluster::new(0);
-    test_cluster.disks = (0..3).map(|_| MemoryDisk::new()).collect();
-    test_cluster.replicas = vec![None, None, None];
+/// Starts three replicas, and returns the `stuck` and `is_stuck` flags of each.
+fn cluster_with_switches() -> (
+    Journals<MemoryCluster>,
+    Vec<(Arc<AtomicBool>, Arc<AtomicBool>)>,
+) {
+    let mut cluster = Journals::stopped(MemoryCluster::new(), 3);
+    let mut switches = Vec::new();
     for id in 1..=3 {
-        let machine = Journal {
-            slow: Duration::from_secs(2),
-            ..Journal::default()
-        };
-        test_cluster.start_with(id, machine, |builder| builder);
+        let machine = Journal::default();
+        switches.push((machine.stuck.clone(), machine.is_stuck.clone()));
+        cluster.start_with(id, machine, |builder| builder);
     }
-    let leader = test_cluster.leader();
-    let term = test_cluster.at(leader).status().term;
-    let slow = test_cluster.at(leader).propose("slow".into());
-    let committed = test_cluster.at(leader).status().committed;
-    let behind = test_cluster.at(leader).propose("behind".into());
-    until("an entry is committed but not applied", || {
-        let status = test_cluster.at(leader).status();
-        (status.committed > committed).then_some(())
-    });
-    assert_eq!(outcome(slow), Ok(1));
-    assert_eq!(outcome(behind), Ok(2));
-    for replica in test_cluster.running() {
-        check_term(replica, term)?;
-    }
-    Ok(())
+    cluster.disable_elections();
+    (cluster, switches)
 }
 
 /// Such a read would deadlock.
 #[test]
 fn blocking_wait_inside_read_panics() {
-    let test_cluster = TestCluster::new(1);
+    let test_cluster = Journals::on_threads(1);
     test_cluster.leader();
     let replica = test_cluster.at(1).clone();
     let waits = move |_: &Journal| replica.propose("never".into()).wait().is_ok();
@@ -69,72 +77,6 @@ fn blocking_wait_inside_read_panics() {
         Err(ReadError::Panicked)
     );
     assert!(outcome(test_cluster.at(1).propose("after".into())).is_ok());
-}
-
-#[test]
-fn panicking_command_stops_replica_and_fails_requests() {
-    let test_cluster = TestCluster::new(1);
-    test_cluster.leader();
-    let before = outcome(test_cluster.at(1).propose("fine".into()));
-    assert_eq!(before, Ok(1));
-    let status = until("all entries are applied", || {
-        let status = test_cluster.at(1).status();
-        (status.applied == status.last_index).then_some(status)
-    });
-    let pending = test_cluster.at(1).propose("panic".into());
-    assert_eq!(
-        outcome(pending),
-        Err(ProposeError::Unknown(UnknownCause::Stopped))
-    );
-    let reason = until("the replica stops", || test_cluster.at(1).status().stopped);
-    let (index, text) = (status.applied + 1, "injected panic".into());
-    assert_eq!(reason, StopReason::Command { index, text });
-    assert_eq!(
-        outcome(test_cluster.at(1).propose("late".into())),
-        Err(Unavailable::Stopped.into())
-    );
-    assert_eq!(
-        outcome(test_cluster.at(1).read(|_| ())),
-        Err(Unavailable::Stopped.into())
-    );
-    assert_eq!(
-        outcome(test_cluster.at(1).read_stale(|_| ())).map(|stale| stale.value),
-        Err(Unavailable::Stopped.into())
-    );
-}
-
-#[test]
-fn panicking_read_does_not_stop_replica() {
-    let test_cluster = TestCluster::new(1);
-    let pending = test_cluster
-        .at(1)
-        .read(|_| -> u8 { panic!("injected panic") });
-    assert_eq!(outcome(pending), Err(ReadError::Panicked));
-    assert_eq!(outcome(test_cluster.at(1).propose("on".into())), Ok(1));
-}
-
-#[test]
-fn proposal_from_inside_read_completes() {
-    let test_cluster = TestCluster::new(1);
-    let replica = test_cluster.at(1).clone();
-    let pending = outcome(
-        test_cluster
-            .at(1)
-            .read(move |_| replica.propose("inner".into())),
-    )
-    .expect("read should succeed");
-    assert_eq!(outcome(pending), Ok(1));
-}
-
-#[test]
-fn replica_can_be_stopped_from_inside_read() {
-    let test_cluster = TestCluster::new(1);
-    let replica = test_cluster.at(1).clone();
-    let stopping = outcome(test_cluster.at(1).read(move |_| replica.stop()));
-    assert_eq!(outcome(stopping.expect("read should succeed")), Ok(()));
-    let reason = until("the replica stops", || test_cluster.at(1).status().stopped);
-    assert_eq!(reason, StopReason::Requested);
-    assert_eq!(outcome(test_cluster.at(1).stop()), Ok(()), "again");
 }
 
 #[test]
@@ -150,7 +92,7 @@ fn reads_beyond_limit_are_rejected() {
 /// Asserts that the number of queued reads is limited. The state machine is blocked while applying
 /// a command, so no read is served.
 fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, ReadError>) {
-    let test_cluster = TestCluster::new(0);
+    let test_cluster = Journals::on_threads(0);
     let machine = Journal::default();
     let (stuck, is_stuck) = (machine.stuck.clone(), machine.is_stuck.clone());
     let replica = test_builder::<Journal>(1)
@@ -195,7 +137,7 @@ fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, Re
 /// thread.
 #[test]
 fn continuous_stale_reads_do_not_starve_apply() {
-    let test_cluster = TestCluster::new(3);
+    let test_cluster = Journals::on_threads(3);
     let leader = test_cluster.at(test_cluster.leader());
     let mut replicas = test_cluster.running();
     let follower = replicas.find(|replica| replica.id() != leader.id());
@@ -225,108 +167,8 @@ fn continuous_stale_reads_do_not_starve_apply() {
 }
 
 #[test]
-fn oversized_command_is_rejected() {
-    let test_cluster = TestCluster::new(1);
-    let huge = outcome(test_cluster.at(1).propose(vec![0; 8 << 20].into()));
-    let Err(ProposeError::TooLarge { max_bytes, .. }) = huge else {
-        panic!("{huge:?}")
-    };
-    let bytes = max_bytes + 1;
-    let rejected = outcome(test_cluster.at(1).propose(vec![0; bytes].into()));
-    assert_eq!(rejected, Err(ProposeError::TooLarge { bytes, max_bytes }));
-    assert_eq!(
-        outcome(test_cluster.at(1).propose(vec![b'x'; max_bytes].into())),
-        Ok(1)
-    );
-}
-
-#[test]
-fn partitioned_leader_limits_uncommitted_bytes() {
-    let max_bytes = 10_000;
-    let test_cluster = TestCluster::with(3, |builder| {
-        builder.config(test_config(|config| config.uncommitted_bytes = max_bytes))
-    });
-    let leader = test_cluster.leader();
-    test_cluster.hub.isolate(leader);
-    let _taken = test_cluster
-        .at(leader)
-        .propose(vec![b'x'; max_bytes].into());
-    let rejected = outcome(test_cluster.at(leader).propose("one more".into()));
-    assert_eq!(rejected, Err(Unavailable::Busy.into()));
-}
-
-#[test]
-fn stop_fails_pending_requests_with_accurate_outcomes() {
-    let test_cluster = TestCluster::with_elections(3, |builder| builder);
-    let leader = test_cluster.leader();
-    test_cluster.hub.isolate(leader);
-    let in_the_log = test_cluster.at(leader).propose("in the log".into());
-    until("the leader steps down", || {
-        test_cluster
-            .at(leader)
-            .status()
-            .leader
-            .is_none()
-            .then_some(())
-    });
-    let parked = test_cluster.at(leader).propose("parked".into());
-    let read = test_cluster.at(leader).read(|_| ());
-    assert_eq!(outcome(test_cluster.at(leader).stop()), Ok(()));
-    assert_eq!(
-        outcome(in_the_log),
-        Err(ProposeError::Unknown(UnknownCause::Stopped))
-    );
-    assert_eq!(outcome(parked), Err(Unavailable::Stopped.into()));
-    assert_eq!(outcome(read), Err(Unavailable::Stopped.into()));
-    assert_eq!(
-        test_cluster.at(leader).status().stopped,
-        Some(StopReason::Requested)
-    );
-}
-
-/// A follower stores an entry, but its acknowledgment never reaches the old leader. When a new
-/// leader commits the entry, the proposer must still receive the response.
-#[test]
-fn p54_entry_committed_by_new_leader_gets_response() {
-    let test_cluster = TestCluster::with_elections(3, |builder| builder);
-    let old = test_cluster.leader();
-    // Use a long election timeout, so that the leader does not step down before a follower has
-    // received the next entry.
-    let patient = Timing {
-        election: Duration::from_secs(2),
-        ..timing()
-    };
-    outcome(test_cluster.at(old).set_timing(patient)).expect("timing should be valid");
-    let old = test_cluster.leader();
-    // After this proposal, the leader has a match index for at least one follower.
-    assert_eq!(outcome(test_cluster.at(old).propose("first".into())), Ok(1));
-    let others = (1..=3).filter(|id| *id != old);
-    others.for_each(|id| test_cluster.hub.cut(id, old));
-    let before = test_cluster.at(old).status().last_index;
-    let options = littleraft::request::ProposeOptions::new().timeout(Duration::MAX);
-    let kept = test_cluster.at(old).propose_with("kept".into(), options);
-    until("a follower has the entry", || {
-        let lasts = test_cluster
-            .running()
-            .map(|replica| replica.status().last_index);
-        (lasts.filter(|last| *last > before).count() >= 2).then_some(())
-    });
-    another_leader(&test_cluster, old);
-    test_cluster.hub.heal();
-    assert_eq!(crate::common::response(kept), Ok(2));
-}
-
-fn another_leader(test_cluster: &TestCluster, old: u64) -> u64 {
-    until("another leader", || {
-        let mut leaders = test_cluster.running().map(Replica::status);
-        let is_other = |status: &Status| status.state == State::Leader && status.id.0 != old;
-        leaders.find(is_other).map(|status| status.id.0)
-    })
-}
-
-#[test]
 fn forwarded_proposals_each_get_their_own_response() {
-    let test_cluster = TestCluster::new(3);
+    let test_cluster = Journals::on_threads(3);
     let leader = test_cluster.leader();
     let threads: Vec<_> = (1..=3)
         .flat_map(|id| [id, id])
@@ -353,52 +195,8 @@ fn forwarded_proposals_each_get_their_own_response() {
 }
 
 #[test]
-fn p60_full_disk_rejects_proposals_and_recovers() {
-    let disk = FaultyDisk::in_memory();
-    let test_cluster = TestCluster::with(1, |builder| builder.disk(disk.clone()));
-    let replica = test_cluster.at(1);
-    assert_eq!(outcome(replica.propose("1".into())), Ok(1));
-    until("the second segment is preallocated", || {
-        disk.device(Path::new("little-raft-1/0000000000000002.wal"))
-    });
-    disk.fill();
-    let mut count = outcome(replica.propose(vec![0; 1 << 20].into()))
-        .expect("the entry should fit in the reserved space");
-    // The log detects the full disk in the background, when it preallocates the third segment.
-    let error = until("a proposal is rejected", || {
-        let result = outcome(replica.propose("3".into()));
-        count += usize::from(result.is_ok());
-        result.err()
-    });
-    assert_eq!(error, Unavailable::DiskFull.into());
-    assert_eq!(
-        outcome(replica.read(|journal| journal.commands.len())),
-        Ok(count)
-    );
-    disk.free_space();
-    until("proposals succeed again", || {
-        outcome(test_cluster.at(1).propose("4".into())).ok()
-    });
-}
-
-#[test]
-fn log_failure_stops_replica_with_reason() {
-    let disk = FaultyDisk::in_memory();
-    let test_cluster = TestCluster::with(1, |builder| builder.disk(disk.clone()));
-    assert_eq!(outcome(test_cluster.at(1).propose("1".into())), Ok(1));
-    disk.fail_appends();
-    assert_eq!(
-        outcome(test_cluster.at(1).propose("2".into())),
-        Err(ProposeError::Unknown(UnknownCause::Stopped))
-    );
-    let reason = until("the replica stops", || test_cluster.at(1).status().stopped);
-    assert!(matches!(reason, StopReason::Storage(_)), "{reason}");
-    assert!(reason.is_failure());
-}
-
-#[test]
 fn failed_append_on_log_thread_stops_replica() {
-    let test_cluster = TestCluster::new(0);
+    let test_cluster = Journals::on_threads(0);
     let disk = FaultyDisk::in_memory();
     let replica = test_builder::<Journal>(1)
         .members([(1, "")])
@@ -417,7 +215,7 @@ fn failed_append_on_log_thread_stops_replica() {
 
 #[test]
 fn abandoned_pending_does_not_delay_others() {
-    let test_cluster = TestCluster::new(3);
+    let test_cluster = Journals::on_threads(3);
     let leader = test_cluster.leader();
     drop(test_cluster.at(leader).propose("dropped".into()));
     let pending = test_cluster.at(leader).propose("late".into());
@@ -430,7 +228,7 @@ fn abandoned_pending_does_not_delay_others() {
 
 /// Bootstraps a cluster of three, and restarts only its first member, on this transport.
 fn restart_without_peers(transport: impl Cluster) -> Replica<Journal> {
-    let mut test_cluster = TestCluster::with_elections(3, |builder| builder);
+    let mut test_cluster = Journals::stopped(MemoryCluster::new(), 3).started(|builder| builder);
     (1..=3).for_each(|id| test_cluster.kill(id));
     let builder = test_cluster.builder(1).cluster(transport);
     builder
@@ -549,7 +347,7 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
     let late = outcome(replica.propose("late".into()));
     assert_eq!(late, Err(Unavailable::Stopped.into()));
     // Other replicas in the process are unaffected.
-    let test_cluster = TestCluster::new(1);
+    let test_cluster = Journals::on_threads(1);
     assert_eq!(outcome(test_cluster.at(1).propose("on".into())), Ok(1));
 }
 
@@ -582,9 +380,7 @@ impl Cluster for Recording {
 
 #[test]
 fn messages_are_sent_in_order() {
-    let mut test_cluster = TestCluster::new(0);
-    test_cluster.disks = (0..3).map(|_| MemoryDisk::new()).collect();
-    test_cluster.replicas = vec![None, None, None];
+    let mut test_cluster = Journals::stopped(MemoryCluster::new(), 3);
     let all = [(); 3].map(|()| Arc::new(Mutex::new(BTreeMap::new())));
     for (id, numbers) in (1..=3).zip(&all) {
         let hub = test_cluster.hub.clone();
@@ -628,23 +424,9 @@ fn messages_are_sent_in_order() {
 
 #[test]
 fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
-    check_without_stall(write_with_stuck_follower);
-}
-
-fn write_with_stuck_follower() -> Result<(), String> {
-    let mut test_cluster = TestCluster::new(0);
-    test_cluster.disks = (0..3).map(|_| MemoryDisk::new()).collect();
-    test_cluster.replicas = vec![None, None, None];
-    let machines = [(); 3].map(|()| Journal::default());
-    let switches = [0, 1, 2].map(|i: usize| machines[i].stuck.clone());
-    let signs = [0, 1, 2].map(|i: usize| machines[i].is_stuck.clone());
-    let disks = test_cluster.disks.clone();
-    for (id, machine) in (1..=3).zip(machines) {
-        let disk = disks[id as usize - 1].clone();
-        test_cluster.start_with(id, machine, |builder| builder.disk(disk.clone()));
-    }
+    let (test_cluster, switches) = cluster_with_switches();
     let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
-    let stuck = &switches[follower as usize - 1];
+    let (stuck, is_stuck) = &switches[follower as usize - 1];
     // First wait until the leader has appended its internal entries, which are not passed to the
     // state machine.
     until("the follower has applied all entries", || {
@@ -658,25 +440,18 @@ fn write_with_stuck_follower() -> Result<(), String> {
         move || outcome(leader.propose("stuck".into()))
     });
     until("the state machine is blocked", || {
-        let is_stuck = &signs[follower as usize - 1];
         is_stuck.load(Ordering::SeqCst).then_some(())
     });
-    let started_at = Instant::now();
-    let term = test_cluster.at(leader).status().term;
-    while started_at.elapsed() < Duration::from_millis(600) {
+    for _ in 0..100 {
         outcome(test_cluster.at(leader).propose("on".into())).expect("a majority should be up");
     }
-    let status = test_cluster.at(follower).status();
     let last = test_cluster.at(leader).status().committed;
+    let status = await_status(test_cluster.at(follower), |status| status.durable >= last);
     assert!(status.applied < last, "the follower should be blocked");
     stuck.store(false, Ordering::SeqCst);
     assert_eq!(held_up.join().expect("thread should not panic"), Ok(1));
     until("the follower catches up", || {
         (test_cluster.at(follower).status().applied >= last).then_some(())
     });
-    if (status.term, status.leader) == (term, Some(ReplicaId(leader))) {
-        Ok(())
-    } else {
-        Err(format!("the follower lost its leader: {status:?}"))
-    }
+    assert_eq!(status.leader, Some(ReplicaId(leader)));
 }

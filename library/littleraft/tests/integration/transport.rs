@@ -12,7 +12,7 @@ use littleraft_core::message::Body;
 
 use crate::common::filter::Filter;
 use crate::common::hosts::{FIRST, Hosts, await_healthy, await_stop, propose};
-use crate::common::{Journal, TestCluster, outcome, until};
+use crate::common::{Journal, Journals, outcome, until};
 
 /// A transport on the application's port. The application routes incoming messages itself.
 #[derive(Clone, Default)]
@@ -77,7 +77,7 @@ fn application_delivers_to_the_inbox_even_after_a_stop() {
 
 #[test]
 fn inbox_does_not_keep_the_replica_running() {
-    let mut cluster = TestCluster::new(1);
+    let mut cluster = Journals::new(1);
     let inbox = cluster.at(1).inbox();
     let stopped = cluster.at(1).status_when(|status| status.stopped.is_some());
     cluster.replicas.clear();
@@ -104,7 +104,7 @@ fn any_replica_transfers_leadership() {
 fn lost_transfer_request_times_out() {
     let hosts = Hosts::new();
     let _first = hosts.start(hosts.initial(1, 1));
-    let link = Filter(hosts.hub().link(2), |body| {
+    let link = Filter(hosts.hub().transport(2), |body| {
         !matches!(body, Body::Transfer(_))
     });
     let second = hosts.start(hosts.joining(2, 1).cluster(link));

@@ -5,11 +5,10 @@ use std::io;
 use littleraft::disk::MemoryDisk;
 use littleraft::error::{ProposeError, Unavailable};
 use littleraft::status::State;
-use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica, StateMachine};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{Watchdog, outcome, stop, test_builder, timing, until};
+use crate::common::{VirtualTime, outcome, stop, test_builder, timing, until};
 
 /// A state machine that stores numbers.
 #[derive(Default, Serialize, Deserialize)]
@@ -49,17 +48,15 @@ impl StateMachine for New {
 }
 
 struct Cluster {
-    hub: MemoryCluster,
     disks: Vec<MemoryDisk>,
-    _watchdog: Watchdog,
+    _time: VirtualTime,
 }
 
 impl Cluster {
     fn new(size: u64) -> Self {
         Self {
-            hub: MemoryCluster::new(),
             disks: (0..size).map(|_| MemoryDisk::new()).collect(),
-            _watchdog: Watchdog::new(),
+            _time: VirtualTime::start(),
         }
     }
 
@@ -68,7 +65,6 @@ impl Cluster {
             .members((1..=self.disks.len() as u64).map(|id| (id, id.to_string())))
             .timing(timing())
             .disk(self.disks[id as usize - 1].clone())
-            .cluster(self.hub.link(id))
             .start(M::default)
             .unwrap()
     }

@@ -9,7 +9,6 @@ use littleraft::error::{ChangeError, JoinRejection, MembersError, StartError, Tr
 use littleraft::membership::{MemberChange, ReplicaId, Witness};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
-use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Replica};
 use littleraft_core::{HardState, Identity, LogId, Member, Membership, SnapshotMeta, Write};
 use littleraft_tools::RecoverError;
@@ -19,7 +18,7 @@ use littleraft_wal::{Options, Wal};
 use crate::common::hosts::await_rejection;
 use crate::common::log::stored_indices;
 use crate::common::{
-    Dir, Journal, TestCluster, Watchdog, await_entry, await_start, members, outcome, reduce_voters,
+    Dir, Journal, Journals, VirtualTime, await_entry, await_start, members, outcome, reduce_voters,
     stop, test_builder, test_config, timing, until,
 };
 
@@ -78,7 +77,7 @@ fn await_discard(dir: &Path, index: u64) {
 
 #[test]
 fn cluster_with_witness_survives_loss_of_full_replica() {
-    let _watchdog = Watchdog::new();
+    let _time = VirtualTime::start();
     let dir = Dir::new("witness");
     let members = members(3);
     let (first, second) = (full(1, &members, &dir.0), full(2, &members, &dir.0));
@@ -115,26 +114,22 @@ fn cluster_with_witness_survives_loss_of_full_replica() {
 
 /// Two full replicas and a witness, in memory.
 struct Three {
-    hub: MemoryCluster,
     full: Vec<Option<Replica<Journal>>>,
     witness: Replica<Witness>,
-    _watchdog: Watchdog,
+    hub: VirtualTime,
 }
 
 impl Three {
     fn new() -> Self {
-        let hub = MemoryCluster::new();
-        let full = [1, 2].map(|id| in_memory(&hub, id).start(Journal::default));
+        let hub = VirtualTime::start();
+        let full = [1, 2].map(|id| in_memory(id).start(Journal::default));
         let full = full.map(|started| started.expect("replica should start"));
-        let witness = in_memory(&hub, WITNESS)
-            .start_witness()
-            .and_then(await_start);
+        let witness = in_memory(WITNESS).start_witness().and_then(await_start);
         full.iter().for_each(await_entry);
         Self {
             full: full.map(Some).into(),
             witness: witness.expect("witness should start"),
             hub,
-            _watchdog: Watchdog::new(),
         }
     }
 
@@ -152,14 +147,14 @@ impl Three {
     }
 }
 
-fn in_memory<M: RawStateMachine>(hub: &MemoryCluster, id: u64) -> Builder<M> {
+fn in_memory<M: RawStateMachine>(id: u64) -> Builder<M> {
     let builder = test_builder(id).members((1..=3).map(|id| (id, id.to_string())));
     let builder = builder
         .config(test_config(|config| {
             config.witnesses = vec![WITNESS.into()]
         }))
         .timing(timing());
-    builder.disk(MemoryDisk::new()).cluster(hub.link(id))
+    builder.disk(MemoryDisk::new())
 }
 
 /// Some committed entries are stored only on the witness and the failed leader. The surviving full
@@ -179,16 +174,15 @@ fn witness_supplies_entries_that_only_it_has() {
     assert_eq!(there.len(), 6, "{there:?}");
 }
 
-fn joiner<M: RawStateMachine>(id: u64, cluster: &TestCluster) -> Builder<M> {
+fn joiner<M: RawStateMachine>(id: u64) -> Builder<M> {
     let joiner = test_builder(id).idle(id).timing(timing());
-    let joiner = joiner.disk(MemoryDisk::new());
-    joiner.cluster(cluster.hub.link(id))
+    joiner.disk(MemoryDisk::new())
 }
 
 #[test]
 fn witness_joins_and_leaves() {
-    let cluster = TestCluster::with_elections(2, |builder| builder);
-    let witness = joiner(WITNESS, &cluster)
+    let cluster = Journals::new(2);
+    let witness = joiner(WITNESS)
         .start_witness()
         .expect("witness should start");
     let joins = MemberChange::new().add_witness(WITNESS, WITNESS.to_string());
@@ -236,11 +230,9 @@ fn witness_cannot_become_leader_or_only_voter() {
 
 #[test]
 fn inconsistent_witness_settings_are_rejected() {
+    let _time = VirtualTime::start();
     let three = |id| test_builder::<Journal>(id).members((1..=3).map(|id| (id, id.to_string())));
-    let in_memory = |builder: Builder<Journal>| {
-        let hub = MemoryCluster::new();
-        builder.disk(MemoryDisk::new()).cluster(hub.link(1))
-    };
+    let in_memory = |builder: Builder<Journal>| builder.disk(MemoryDisk::new());
     let start = |builder| {
         in_memory(builder)
             .start(Journal::default)
@@ -330,12 +322,10 @@ fn member_cannot_switch_between_witness_and_full_replica() {
 
 #[test]
 fn replica_added_with_wrong_kind_is_rejected() {
-    let cluster = TestCluster::new(2);
-    let full = joiner(3, &cluster).start(Journal::default);
+    let cluster = Journals::new(2);
+    let full = joiner(3).start(Journal::default);
     let full = full.expect("replica should start");
-    let witness = joiner(4, &cluster)
-        .start_witness()
-        .expect("witness should start");
+    let witness = joiner(4).start_witness().expect("witness should start");
     let changes = MemberChange::new()
         .add_witness(3, "3")
         .add(4, "4")
@@ -349,6 +339,7 @@ fn replica_added_with_wrong_kind_is_rejected() {
 /// had caught up, so its log does not include the removal and still lists the id as a full replica.
 #[test]
 fn witness_starts_with_membership_of_former_replica() {
+    let _time = VirtualTime::start();
     let dir = Dir::new("former-replica");
     let identity = Identity {
         cluster: 7,
@@ -387,7 +378,6 @@ fn witness_starts_with_membership_of_former_replica() {
     test_builder(WITNESS)
         .idle(WITNESS)
         .data_dir(&dir.0)
-        .cluster(MemoryCluster::new().link(WITNESS))
         .start_witness()
         .and_then(await_start)
         .expect("witness should restart");

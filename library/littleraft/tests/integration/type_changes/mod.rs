@@ -4,15 +4,13 @@ mod attributes;
 mod releases;
 
 use std::collections::BTreeMap;
-use std::thread;
 
 use littleraft::disk::MemoryDisk;
-use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Replica};
 
 use self::releases::{Account, New, Old, Release};
 use crate::common::hosts::{Hosts, await_stop, read};
-use crate::common::{Watchdog, outcome, short_timing, stop, test_builder, until};
+use crate::common::{VirtualTime, outcome, short_timing, stop, test_builder, until};
 
 const GUIDE: &str = include_str!("../../../guide/state-machine.md");
 const CHANGED_DEFAULT: &str = "Change the `Default` of the state";
@@ -169,12 +167,9 @@ fn unknown_field_in_a_received_snapshot_starts_no_repair() {
 }
 
 fn check_table(takes_snapshots: bool) {
-    let _watchdog = Watchdog::new();
-    thread::scope(|scope| {
-        for change in CHANGES {
-            scope.spawn(move || check_row(change, takes_snapshots));
-        }
-    });
+    for change in CHANGES {
+        check_row(change, takes_snapshots);
+    }
 }
 
 fn check_row(change: &Change, takes_snapshots: bool) {
@@ -237,22 +232,22 @@ impl<C: Release> Drop for Replicas<C> {
 }
 
 struct Cluster {
-    hub: MemoryCluster,
     disks: [MemoryDisk; 3],
     takes_snapshots: bool,
     /// The amounts of the acknowledged commands, and the index of the last one.
     amounts: Vec<u64>,
     last_index: u64,
+    _time: VirtualTime,
 }
 
 impl Cluster {
     fn new(takes_snapshots: bool) -> Self {
         Self {
-            hub: MemoryCluster::new(),
             disks: [(); 3].map(|()| MemoryDisk::new()),
             takes_snapshots,
             amounts: Vec::new(),
             last_index: 0,
+            _time: VirtualTime::start(),
         }
     }
 
@@ -305,7 +300,6 @@ impl Cluster {
             .members((1..=3).map(|id| (id, id.to_string())))
             .timing(short_timing())
             .disk(self.disks[id as usize - 1].clone())
-            .cluster(self.hub.link(id))
             .start(move || Account {
                 balance,
                 deposits: Vec::new(),
