@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use littleraft_sim::{Chance, SimDisk, simulate_durable};
+use littleraft_sim::{Chance, SimDisk, Simulation};
 
 use crate::files::ChunkStore;
 use crate::line::{Batch, Labels, Record, Time};
@@ -51,5 +51,5 @@ fn replicas_agree_on_all_lines() {
         all.iter().try_for_each(|part| part.read().map(drop))?;
         Ok(machine)
     };
-    simulate_durable(open, push, 1..=20).unwrap();
+    Simulation::durable(open, push).run_all(1..=20).unwrap();
 }

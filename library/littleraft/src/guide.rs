@@ -19,6 +19,7 @@ guides! {
     service "service.md" "The second tutorial: an HTTP service in three processes."
     state_machine "state-machine.md" "How to implement [`StateMachine`](crate::StateMachine)."
     requests "requests.md" "How to send requests to a [`Replica`](crate::Replica)."
+    testing "testing.md" "How to test an application under faults, on virtual time."
     operations "operations.md" "How to deploy replicas, and monitor their [`status`](crate::status)."
     membership "membership.md" "How to change the [`membership`](crate::membership) of a cluster."
     recovery "recovery.md" "How to replace a disk, restore a backup and recover from quorum loss."

@@ -57,7 +57,7 @@
 //! | Start before the members are known | [`Builder::idle`], [`Replica::initialize`] |
 //! | Keep existing data | [`Builder::import`] |
 //! | Monitor a replica | [`Replica::status`], [`Builder::observer`] |
-//! | Test a state machine | the crate `littleraft-testing` |
+//! | Test an application under faults | [`guide::testing`] |
 //! | Use a custom encoding, or keep the state on disk | [`raw`] |
 //! | Replace TCP or the file system | [`transport::Cluster`], [`disk::Disk`] |
 //!
@@ -73,8 +73,7 @@
 //! - `littleraft-dashboard`: a web dashboard for any replica.
 //! - `littleraft-tools`: offline tools, such as quorum-loss recovery.
 //! - `littleraft-archive`: continuous archiving and point-in-time recovery.
-//! - `littleraft-testing`: conformance checks for state machines and transports.
-//! - `littleraft-sim`: a simulator that tests a state machine under injected faults.
+//! - `littleraft-testing`: a test cluster on virtual time, and conformance checks.
 //!
 //! # Reading the source
 //!

@@ -1,4 +1,4 @@
-//! Fault injection for tests. The conformance checks for state machines and transports are in the
-//! crate `littleraft-testing`.
+//! Fault injection for tests. The test cluster and the conformance checks are in the crate
+//! `littleraft-testing`.
 
 pub use crate::transport::partition::Partition;

@@ -6,26 +6,9 @@
 //! end on a majority of the hosts, and then on all of them. Each time, the cluster must make
 //! progress.
 //!
-//! Use [`simulate`] to test your own state machine:
-//!
-//! ```
-//! use littleraft_sim::{Histogram, simulate};
-//!
-//! simulate(Histogram::default, |chance| vec![chance.below(10) as u8], 1..=3).unwrap();
-//! ```
-//!
-//! The simulator is slow without optimization. Add these lines to your workspace's `Cargo.toml` to
-//! halve the test time:
-//!
-//! ```toml
-//! [profile.dev.package]
-//! crc32c.opt-level = 2
-//! littleraft.opt-level = 1
-//! littleraft-core.opt-level = 1
-//! littleraft-sim.opt-level = 1
-//! littleraft-wal.opt-level = 1
-//! my-crate.opt-level = 1          # the crate with the test
-//! ```
+//! This crate tests the library and, with [`Simulation`], the state machines of our programs. It is
+//! not published. Applications use the test cluster of `littleraft-testing`, which has the same
+//! host, network and disk.
 //!
 //! To read the source, start with `scenarios/mod.rs`, which lists the phases of a run. Then follow
 //! an event through `driver.rs`, `world/scheduling.rs` and `world/steps.rs`. A new random fault
@@ -70,4 +53,4 @@ pub use littleraft_testing::internal::disk::SimDisk;
 pub use report::{Report, Violation};
 pub use settings::Options;
 pub use simulation::runs::Simulation;
-pub use simulation::{Chance, Failed, Passed, simulate, simulate_durable};
+pub use simulation::{Chance, Failed, Passed};

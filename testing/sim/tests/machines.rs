@@ -2,7 +2,9 @@
 #![allow(missing_docs)]
 
 use std::collections::{HashMap, HashSet};
+use std::fmt::Debug;
 use std::io::{self, Read};
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::Instant;
 
@@ -10,7 +12,7 @@ use littleraft::Context;
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, InMemory, LibraryState, LogId, RawStateMachine,
 };
-use littleraft_sim::{Chance, Histogram, SimDisk, Simulation, simulate};
+use littleraft_sim::{Chance, Failed, Histogram, Passed, SimDisk, Simulation};
 use littleraft_wal::Disk;
 
 /// A bug in a state machine.
@@ -58,6 +60,16 @@ impl RawStateMachine for BuggyMachine {
         self.0 = good.0.into_iter().collect();
         Ok(())
     }
+}
+
+fn simulate<M: RawStateMachine<Response: Debug> + PartialEq, C: Into<M::Command>>(
+    make: impl Fn() -> M,
+    workload: impl FnMut(&mut Chance<'_>) -> C,
+    seeds: RangeInclusive<u64>,
+) -> Result<Passed, Failed> {
+    Simulation::new(make, workload)
+        .comparing_states()
+        .run_all(seeds)
 }
 
 fn bytes(chance: &mut Chance<'_>) -> Vec<u8> {

@@ -20,7 +20,10 @@ use crate::settings::Options;
 use crate::world::World;
 use crate::{disk_faults, scenarios};
 
-/// A configurable version of [`simulate`](crate::simulate).
+/// Simulates a cluster of a state machine under random faults, once per seed.
+///
+/// After every command, the replicas must agree on the `Debug` output of its response, and on their
+/// [digests](RawStateMachine::digest).
 ///
 /// ```
 /// use littleraft_sim::{Histogram, Simulation};
@@ -40,7 +43,8 @@ pub struct Simulation<'a, M> {
 }
 
 impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
-    /// Creates a simulation. See [`simulate`](crate::simulate) for the arguments.
+    /// Creates a simulation. `make` creates a state machine in its initial state, and `workload`
+    /// generates commands.
     pub fn new<C: Into<M::Command>>(
         make: impl Fn() -> M + 'a,
         workload: impl FnMut(&mut Chance<'_>) -> C + 'a,
@@ -48,8 +52,9 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         Self::durable(move |_| Ok(make()), workload)
     }
 
-    /// Creates a simulation of a durable state machine. See
-    /// [`simulate_durable`](crate::simulate_durable) for the arguments.
+    /// Creates a simulation of a durable state machine, which `make` opens on the replica's disk at
+    /// each startup. The paths of all its files must start with `machine/`. These files are subject
+    /// to the same power failures and I/O errors as the log.
     pub fn durable<C: Into<M::Command>>(
         make: impl Fn(&SimDisk) -> io::Result<M> + 'a,
         mut workload: impl FnMut(&mut Chance<'_>) -> C + 'a,
