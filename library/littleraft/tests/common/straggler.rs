@@ -16,7 +16,7 @@ pub const STATE_BYTES: u64 = 4 << 20;
 const COMMANDS: u64 = 60;
 
 /// Three replicas, one of them behind a proxy.
-pub struct TestCluster {
+pub struct ProxiedCluster {
     dir: Dir,
     /// The id and the address of each replica.
     members: Vec<(u64, String)>,
@@ -25,7 +25,7 @@ pub struct TestCluster {
     _watchdog: Watchdog,
 }
 
-impl TestCluster {
+impl ProxiedCluster {
     pub fn new(name: &str) -> Self {
         let mut addresses = members(4);
         let (_, straggler_listens) = addresses.pop().expect("member list should not be empty");
@@ -107,7 +107,7 @@ pub fn leader<M: RawStateMachine>(replicas: &[&Replica<M>]) -> usize {
 }
 
 /// Returns two replicas whose snapshots have the same positions, and whose logs are compacted.
-pub fn filled(cluster: &TestCluster) -> [Replica<Journal>; 2] {
+pub fn filled(cluster: &ProxiedCluster) -> [Replica<Journal>; 2] {
     let pair = cluster.start_pair(|_| Journal::default());
     let filling = "x".repeat((STATE_BYTES / COMMANDS) as usize);
     for count in 1..=COMMANDS as usize {

@@ -17,7 +17,7 @@ use littleraft_testing::{App, Test, TestCluster};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::oneshot;
 
-use super::Journal;
+use super::{Journal, Watchdog};
 
 thread_local! {
     /// Stays entered, so that the replicas' handles can read its clock between two waits.
@@ -37,6 +37,8 @@ thread_local! {
 pub struct VirtualTime {
     number: u64,
     cluster: TestCluster<Journal>,
+    /// Detects code that blocks the thread, and thereby the virtual time.
+    _watchdog: Watchdog,
 }
 
 impl VirtualTime {
@@ -61,7 +63,11 @@ impl VirtualTime {
         RUNS.with_borrow_mut(|runs| {
             let number = runs.keys().next_back().map_or(0, |last| last + 1);
             runs.insert(number, (run, cluster.clone()));
-            Self { number, cluster }
+            Self {
+                number,
+                cluster,
+                _watchdog: Watchdog::new(),
+            }
         })
     }
 
@@ -90,11 +96,12 @@ fn block_on<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     let runtime = RUNTIME.with(|runtime| *runtime);
     runtime.block_on(poll_fn(|context| {
-        RUNS.with_borrow_mut(|runs| {
-            for (run, _) in runs.values_mut() {
-                assert!(run.poll_unpin(context).is_pending(), "run should not end");
-            }
-        });
+        // If a run panics, all are dropped, so that no destructor polls it again.
+        let mut runs = RUNS.take();
+        for (run, _) in runs.values_mut() {
+            assert!(run.poll_unpin(context).is_pending(), "run should not end");
+        }
+        RUNS.set(runs);
         future.as_mut().poll(context)
     }))
 }

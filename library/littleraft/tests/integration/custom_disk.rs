@@ -6,12 +6,13 @@ use littleraft::Builder;
 use littleraft::disk::{Disk, MemoryDisk};
 use littleraft::error::{StartError, StorageError};
 use littleraft::raw::RawStateMachine;
+use littleraft::transport::MemoryCluster;
 
 use crate::common::durable::{self, Counter};
 use crate::common::faulty_disk::FaultyDisk;
 use crate::common::hosts::{FIRST, await_healthy, commands};
 use crate::common::{
-    Dir, Journal, Journals, VirtualTime, await_entry, outcome, stop, test_builder, timing,
+    Dir, Journal, Journals, VirtualTime, Watchdog, await_entry, outcome, stop, test_builder, timing,
 };
 
 fn alone<M: RawStateMachine>(disk: impl Disk) -> Builder<M> {
@@ -31,8 +32,10 @@ fn replica_restarts_on_a_memory_disk_without_real_files() {
 
 #[test]
 fn stopped_replica_closes_its_files() {
-    let (_time, disk) = (VirtualTime::start(), FaultyDisk::in_memory());
-    let replica = alone(disk.clone()).start(Journal::default).unwrap();
+    let (_watchdog, disk) = (Watchdog::new(), FaultyDisk::in_memory());
+    // Only on threads could the result of `stop` overtake the workers.
+    let builder = alone(disk.clone()).cluster(MemoryCluster::new().link(1));
+    let replica = builder.start(Journal::default).unwrap();
     assert_eq!(outcome(replica.propose(FIRST.into())), Ok(1));
     assert_ne!(disk.open_files(), 0);
     outcome(replica.stop()).expect("replica should stop cleanly");

@@ -47,7 +47,7 @@ impl RawStateMachine for Sum {
     }
 }
 
-struct TestCluster {
+struct Sums {
     replicas: Vec<Replica<Sum>>,
     states: Vec<Arc<AtomicU64>>,
     /// The number of leadership transfers.
@@ -58,7 +58,7 @@ struct TestCluster {
 /// The interval between two comparisons.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-impl TestCluster {
+impl Sums {
     fn new(count: u64) -> Self {
         let time = VirtualTime::start();
         let states: Vec<Arc<AtomicU64>> = (0..count).map(|_| Arc::default()).collect();
@@ -123,9 +123,8 @@ impl TestCluster {
 
 #[test]
 fn p58_flipped_bit_stops_leader() {
-    let cluster = TestCluster::new(3);
+    let cluster = Sums::new(3);
     let leader = cluster.leader();
-    let term = cluster.replicas[leader].status().term;
     let answer = cluster.replicas[leader].propose(Bytes::from_static(b"three"));
     assert_eq!(outcome(answer), Ok(5));
     (0..3).for_each(|at| _ = cluster.compare(at));
@@ -136,12 +135,9 @@ fn p58_flipped_bit_stops_leader() {
     });
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
     assert!(reason.to_string().contains("diverged from the majority"));
-    // A diverged leader transfers leadership before it stops. Skip this check if an election has
-    // happened in the meantime.
-    if cluster.replicas[leader].status().term == term {
-        let has_handed_over = || cluster.transfers.load(Ordering::SeqCst) > 0;
-        until("a successor", || has_handed_over().then_some(()));
-    }
+    // A diverged leader transfers leadership before it stops.
+    let has_handed_over = || cluster.transfers.load(Ordering::SeqCst) > 0;
+    until("a successor", || has_handed_over().then_some(()));
     // The other replicas are intact and continue.
     let other = (leader + 1) % 3;
     until("an intact replica is the leader", || {

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::common::hosts::{Hosts, await_status, await_voters, commands};
-use crate::common::{Journal, outcome, stop, test_config, until};
+use crate::common::{Journal, outcome, stop, test_config};
 
 const ROUND_TRIP: Duration = Duration::from_millis(250);
 const WRITE_INTERVAL: Duration = Duration::from_millis(10);
@@ -30,11 +30,8 @@ fn write_steadily(replica: &Replica<Journal>) -> JoinSet<()> {
     }])
 }
 
-/// Repeats a change that may fail during an election.
 fn change(replica: &Replica<Journal>, change: MemberChange) {
-    until("the change", || {
-        outcome(replica.change_members(change.clone())).ok()
-    });
+    outcome(replica.change_members(change)).unwrap();
 }
 
 #[test]

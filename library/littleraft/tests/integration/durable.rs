@@ -1,4 +1,4 @@
-//! Clusters on real disks and sockets.
+//! Clusters on real disks.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -86,7 +86,7 @@ fn fsyncs_round_trips_and_traffic_are_reported() {
 /// The transport's threads also report events.
 #[test]
 fn panicking_observer_does_not_stop_replica() {
-    let (_time, dir) = (VirtualTime::start(), Dir::new("panics"));
+    let (_watchdog, dir) = (Watchdog::new(), Dir::new("panics"));
     let cluster = members(3);
     let replicas = cluster.iter().map(|(id, _)| {
         let is_first = *id == 1;

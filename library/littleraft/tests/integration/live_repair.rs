@@ -20,8 +20,8 @@ use littleraft::{Builder, Context, Replica};
 
 use crate::common::hosts::{SHORT_TIMEOUT, await_status, await_voters};
 use crate::common::{
-    Dir, VirtualTime, await_entry, await_start, members, outcome, stop, test_builder, test_config,
-    timing, until,
+    Dir, VirtualTime, Watchdog, await_entry, await_start, members, outcome, stop, test_builder,
+    test_config, timing, until,
 };
 
 const FIRST: &str = "the first command";
@@ -191,7 +191,8 @@ struct Three {
     members: Vec<(u64, String)>,
     adjust: Adjust,
     dir: Dir,
-    _time: VirtualTime,
+    _time: Option<VirtualTime>,
+    _watchdog: Watchdog,
 }
 
 impl Three {
@@ -200,13 +201,23 @@ impl Three {
     }
 
     fn with(name: &str, adjust: impl Fn(u64, Builder<Tally>) -> Builder<Tally> + 'static) -> Self {
+        Self::create(name, Box::new(adjust), Some(VirtualTime::start()))
+    }
+
+    /// Starts the replicas on threads, with TCP.
+    fn on_threads(name: &str) -> Self {
+        Self::create(name, Box::new(|_, builder| builder), None)
+    }
+
+    fn create(name: &str, adjust: Adjust, time: Option<VirtualTime>) -> Self {
         let mut three = Self {
             replicas: Vec::new(),
             probe: Arc::default(),
             members: members(3),
-            adjust: Box::new(adjust),
+            adjust,
             dir: Dir::new(name),
-            _time: VirtualTime::start(),
+            _time: time,
+            _watchdog: Watchdog::new(),
         };
         three.replicas = Vec::from([1, 2, 3].map(|id| three.start(id).expect("starts")));
         three.replicas.iter().for_each(await_entry);
@@ -319,7 +330,7 @@ impl Drop for Three {
 #[test]
 fn corrupt_state_is_repaired_behind_the_same_handle() {
     for fault in [Fault::CorruptApply, Fault::CorruptCommit] {
-        let three = Three::new("live-state");
+        let three = Three::on_threads("live-state");
         let stale_file = three.dir.0.join("3/state/stale");
         fs::write(&stale_file, "").expect("writes");
         three.inject(fault);
@@ -479,7 +490,7 @@ fn requests_wait_for_the_end_of_a_repair() {
 
 #[test]
 fn stop_interrupts_a_repair_and_releases_the_directory() {
-    let three = Three::new("live-stop");
+    let three = Three::on_threads("live-stop");
     three.begin_blocked_repair();
     let reason = StopReason::CorruptState("bad page".into());
     assert_eq!(outcome(three.third().stop()), Err(reason.clone()));
@@ -577,6 +588,7 @@ fn corruption_stops_replica_if_repair_is_not_allowed() {
 
 #[test]
 fn durable_state_machine_with_a_custom_disk_needs_a_data_directory() {
+    let _time = VirtualTime::start();
     let builder = test_builder(77).members(members(1).into_iter().map(|(_, at)| (77, at)));
     let started = builder
         .disk(MemoryDisk::new())

@@ -1,4 +1,4 @@
-//! Membership changes under load, on real disks and sockets.
+//! Membership changes, and their effect on the leader.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -129,6 +129,7 @@ fn propose_until(stop: &AtomicBool, replica: &Replica<Journal>) -> Vec<String> {
 #[test]
 fn leader_that_removes_itself_transfers_leadership_and_stops() {
     let cluster = Journals::new(3);
+    cluster.disable_elections();
     let leader = cluster.leader();
     let left = reduce_voters(cluster.at(leader), MemberChange::new().remove(leader));
     assert_eq!(left.members.len(), 2);
@@ -220,6 +221,7 @@ fn leadership_returns_to_preferred_member_and_timing_is_shared() {
 #[test]
 fn stopping_leader_transfers_leadership() {
     let mut cluster = Journals::new(3);
+    cluster.disable_elections();
     let leader = cluster.leader();
     cluster.kill(leader);
     let successor = cluster.leader();

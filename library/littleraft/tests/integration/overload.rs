@@ -345,13 +345,13 @@ fn stop_cancels_verifying_a_typed_snapshot() {
 #[test]
 fn timeouts_free_the_proposal_queue() {
     const LIMIT: usize = 64 << 10;
-    let cluster = Journals::on_threads_with(3, |builder| {
+    let cluster = Journals::with(3, |builder| {
         builder.config(test_config(|config| config.uncommitted_bytes = LIMIT))
     });
     let follower = cluster.at(cluster.follower());
     let command = Bytes::from(vec![b'x'; LIMIT / 4]);
     let options = ProposeOptions::new().timeout(Duration::from_millis(20));
-    cluster.hub.isolate(follower.id());
+    cluster.hub.isolate(follower.id().0);
     // Together, these commands are twice as large as the queue.
     for _ in 0..8 {
         until("the queue accepts a command", || {

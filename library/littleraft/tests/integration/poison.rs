@@ -15,13 +15,13 @@ use crate::common::{
 };
 
 /// Replicas with data directories.
-struct TestCluster {
+struct Directories {
     dir: Dir,
     count: u64,
     _time: VirtualTime,
 }
 
-impl TestCluster {
+impl Directories {
     fn new(name: &str, count: u64) -> Self {
         Self {
             dir: Dir::new(&format!("poison-{name}")),
@@ -60,7 +60,7 @@ fn poison_index<M: RawStateMachine>(replica: &Replica<M>) -> u64 {
 
 #[test]
 fn corrected_binary_continues_a_stopped_cluster() {
-    let cluster = TestCluster::new("cluster", 3);
+    let cluster = Directories::new("cluster", 3);
     let replicas = [1, 2, 3].map(|id| cluster.start(id, false));
     assert_eq!(outcome(replicas[0].propose("before".into())), Ok(1));
     drop(replicas[0].propose("panic".into()));
@@ -132,7 +132,7 @@ impl DurableStateMachine for Fragile {
 
 #[test]
 fn corrected_binary_applies_the_command_exactly_once() {
-    let (cluster, disk) = (TestCluster::new("durable", 1), Disk::default());
+    let (cluster, disk) = (Directories::new("durable", 1), Disk::default());
     let fragile = prepared(Fragile(Counter::open(&disk)));
     let replica = cluster.builder(1).start_any(fragile).unwrap();
     let mut session = outcome(replica.register_session()).unwrap();

@@ -10,7 +10,7 @@ use littleraft::request::ProposeOptions;
 
 use crate::common::{
     Journal, Journals, TIMEOUT, assert_proposal_times_out, outcome, response, test_config, time,
-    timing, until,
+    until,
 };
 
 #[test]
@@ -68,8 +68,6 @@ fn any_replica_can_query_the_leader() {
     let sizes = format!("limit: {max_bytes} bytes, size: {bytes} bytes");
     assert!(matches!(too_long, Err(ReadError::Invalid(text)) if text.contains(&sizes)));
 
-    // An election is needed if the leader stops before it has transferred leadership.
-    outcome(test_cluster.at(follower).set_timing(timing())).expect("timing should be valid");
     test_cluster.kill(leader);
     // The query is first sent to the failed leader.
     let answer = outcome(test_cluster.at(follower).query_leader("who leads"))

@@ -1,4 +1,4 @@
-//! Quorum-loss recovery from a surviving replica, on real disks and sockets.
+//! Quorum-loss recovery from a surviving replica, on real disks.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};

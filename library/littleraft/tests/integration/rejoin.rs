@@ -127,7 +127,7 @@ fn running_member_is_not_replaced() {
     let third = hosts.start(hosts.initial(3, 3).address(hosts.address(4)));
     // The reason must come from the leader, even if that is not the first member.
     make_leader(&second);
-    // The running member must not count as silent, however slow the host is.
+    // The running member must be in contact with the leader, and must not count as silent.
     let patient = Timing {
         election: 2 * TIMEOUT,
         ..timing()

@@ -2,7 +2,7 @@
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::straggler::{
-    STATE_BYTES, STRAGGLER, TestCluster, assert_caught_up, filled, leader,
+    ProxiedCluster, STATE_BYTES, STRAGGLER, assert_caught_up, filled, leader,
 };
 use crate::common::{Journal, outcome, stop, until};
 use littleraft::membership::ReplicaId;
@@ -10,7 +10,7 @@ use littleraft::status::State;
 
 #[test]
 fn snapshot_transfer_resumes_after_receiver_restart() {
-    let cluster = TestCluster::new("resume-restart");
+    let cluster = ProxiedCluster::new("resume-restart");
     let pair = filled(&cluster);
     let straggler = cluster.start(STRAGGLER, Journal::default());
     let before_cut = cluster.cut_in_the_middle(&pair);
@@ -23,7 +23,7 @@ fn snapshot_transfer_resumes_after_receiver_restart() {
 
 #[test]
 fn snapshot_transfer_resumes_under_new_leader() {
-    let cluster = TestCluster::new("resume-leader");
+    let cluster = ProxiedCluster::new("resume-leader");
     let pair = filled(&cluster);
     let straggler = cluster.start(STRAGGLER, Journal::default());
     let before_cut = cluster.cut_in_the_middle(&pair);
@@ -40,7 +40,7 @@ fn snapshot_transfer_resumes_under_new_leader() {
 
 #[test]
 fn streamed_snapshot_transfer_resumes() {
-    let cluster = TestCluster::new("resume-view");
+    let cluster = ProxiedCluster::new("resume-view");
     let disks = [(); 3].map(|()| Disk::default());
     let machine = |id: u64| Counter {
         padding: STATE_BYTES as usize,

@@ -119,10 +119,8 @@ fn duplicate_stops_if_its_first_member_is_added_again() {
     remove(&second, 1);
     let change = MemberChange::new().add(1, hosts.address(1));
     outcome(second.change_members(change.no_wait_for_promotion())).unwrap();
-    hosts.hub().cut(2, 1);
-    hosts.hub().cut(3, 1);
+    // At its plain name, it bootstraps without waiting for a ping.
     let duplicate = hosts.start(hosts.initial(1, 1));
-    hosts.hub().heal();
     let reason = await_stop(&duplicate);
     assert!(
         matches!(reason, StopReason::ClusterConflict { .. }),
@@ -141,7 +139,7 @@ fn import_waits_until_the_old_members_have_stopped() {
         commands: vec!["backup".into()],
         ..Journal::default()
     };
-    // The check stands in for the wait for pings, which a busy host could exceed.
+    // The check stands in for the wait for pings, which it skips at a plain name.
     let is_pinged = Arc::new(AtomicBool::new(false));
     let flag = is_pinged.clone();
     let check = move || {

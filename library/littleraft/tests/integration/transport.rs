@@ -11,7 +11,7 @@ use littleraft::transport::{Cluster, Inbox, Message};
 use littleraft_core::message::Body;
 
 use crate::common::filter::Filter;
-use crate::common::hosts::{FIRST, Hosts, await_healthy, await_stop, propose};
+use crate::common::hosts::{FIRST, Hosts, await_healthy, await_stop, await_voters, propose};
 use crate::common::{Journal, Journals, outcome, until};
 
 /// A transport on the application's port. The application routes incoming messages itself.
@@ -108,11 +108,7 @@ fn lost_transfer_request_times_out() {
         !matches!(body, Body::Transfer(_))
     });
     let second = hosts.start(hosts.joining(2, 1).cluster(link));
-    // An election may make the second replica the leader, or leave it without one.
-    until("a timeout", || {
-        let leader = second.status().leader?;
-        let other = 3 - leader.0;
-        let transferred = outcome(second.transfer_leadership(Some(other.into())));
-        (transferred == Err(TransferError::TimedOut)).then_some(())
-    });
+    await_voters(&second);
+    let transferred = outcome(second.transfer_leadership(Some(2.into())));
+    assert_eq!(transferred, Err(TransferError::TimedOut));
 }

@@ -1,4 +1,4 @@
-//! Witnesses: a cluster of two full replicas and a witness on real disks and sockets, and the
+//! Witnesses: a cluster of two full replicas and a witness on real disks, and the
 //! operations that a witness rejects.
 
 use std::path::Path;
@@ -270,6 +270,7 @@ fn inconsistent_witness_settings_are_rejected() {
 /// The stored membership, rather than the settings, determines whether a member is a witness.
 #[test]
 fn member_cannot_switch_between_witness_and_full_replica() {
+    let _time = VirtualTime::start();
     let dir = Dir::new("stays-a-witness");
     let members = members(3);
     let replicas = [1, 2].map(|id| full(id, &members, &dir.0));
