@@ -96,19 +96,26 @@ impl StateMachine for NextCounter {
     }
 }
 
+async fn write(replica: Replica<impl StateMachine<Command = u64>>) {
+    for _ in 0..50 {
+        replica.propose(1).await.unwrap();
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn rolling_upgrade_keeps_the_total() {
     let test = Test::new(App::new(Counter::default));
     test.run(async |cluster| {
+        let (old, new) = (App::new(Counter::default), App::new(NextCounter::default));
         for id in cluster.ids() {
-            for _ in 0..50 {
-                cluster.replica(id).propose(1).await.unwrap();
-            }
-            let upgraded = cluster.start(id, &App::new(NextCounter::default)).unwrap();
-            upgraded.propose(1).await.unwrap();
+            // Upgrade, roll back and upgrade again, each time with a snapshot of the other release.
+            write(cluster.replica(id)).await;
+            write(cluster.start(id, &new).unwrap()).await;
+            write(cluster.start(id, &old).unwrap()).await;
+            write(cluster.start(id, &new).unwrap()).await;
         }
         let cluster = cluster.view::<NextCounter>();
-        assert_eq!(cluster.assert_agreement(|counter| counter.0).await, 153);
+        assert_eq!(cluster.assert_agreement(|counter| counter.0).await, 600);
     })
     .await;
 }

@@ -484,7 +484,7 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Runs the replica in a process of a test cluster.
     #[doc(hidden)]
-    pub fn process(mut self, process: impl VirtualProcess + 'static) -> Self {
+    pub fn virtual_process(mut self, process: impl VirtualProcess + 'static) -> Self {
         self.process = Some(Box::new(process));
         self
     }

@@ -67,7 +67,10 @@ impl<M: RawStateMachine> TestCluster<M> {
             3 => hosts.iter().for_each(|id| self.crash(*id)),
             4 | 5 => self.pause(id),
             6 | 7 => self.isolate(id),
-            8 => self.cut(self.pick(hosts), id),
+            8 => match self.pick(hosts) {
+                from if from == id => self.isolate(id),
+                from => self.cut(from, id),
+            },
             9 => self.delay(id, Duration::from_millis(self.random(500))),
             10 => self.fill_disk(id),
             _ if self.can_lose_a_disk() => self.wipe(id),

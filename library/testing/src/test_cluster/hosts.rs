@@ -1,6 +1,6 @@
 //! The simulated hosts, and the future that runs their processes.
 
-use std::cell::{RefCell, RefMut};
+use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -32,6 +32,8 @@ const SNAPSHOT_ENTRIES: u64 = 20;
 const SEGMENT_BYTES: u64 = 16 << 10;
 /// The number of rounds after which the driver lets other tasks run.
 const ROUNDS_MAX: usize = 1_000;
+/// The number of such turns at one virtual time that indicates an endless loop.
+const BUSY_TURNS_MAX: usize = 1_000;
 
 /// All hosts of a run. No `RefCell` of this type is borrowed while the application's code runs,
 /// because that code may call back into the cluster.
@@ -42,6 +44,7 @@ pub(super) struct Hosts {
     /// Holds the files of durable state machines.
     dir: TempDir,
     hosts: RefCell<BTreeMap<u64, Host>>,
+    pub(super) is_over: Cell<bool>,
 }
 
 #[derive(Default)]
@@ -63,6 +66,7 @@ impl Hosts {
             size,
             dir,
             hosts: RefCell::default(),
+            is_over: Cell::new(false),
         })
     }
 
@@ -95,7 +99,9 @@ impl Hosts {
         self.crash(id);
         self.shared.record(format!("{id} starts"));
         let again = app.clone();
-        self.get(id).restart = Some(Rc::new(move |hosts| hosts.start(id, &again).map(drop)));
+        let restart = Rc::new(move |hosts: &Rc<Self>| hosts.start(id, &again).map(drop));
+        let previous = self.get(id).restart.replace(restart);
+        drop(previous);
         let disk = self.get(id).disk.clone();
         let builder = self.builder(id).disk(disk.clone());
         let replica = app.start(self.attach(id, builder, true), Arc::new(disk))?;
@@ -141,7 +147,7 @@ impl Hosts {
             host,
             has_frequent_snapshots,
         };
-        builder.cluster(self.transport(id)).process(starter)
+        builder.cluster(self.transport(id)).virtual_process(starter)
     }
 
     pub(super) fn transport(&self, host: u64) -> Transport {
@@ -168,6 +174,10 @@ impl Hosts {
             return;
         }
         self.shared.record(format!("{id} crashes"));
+        // The peers detect a crashed process at once, but a power failure only by a timeout.
+        if self.shared.lock().random.chance(500) {
+            self.shared.report_crash(id);
+        }
         for process in processes {
             let process = process.try_borrow_mut();
             let mut process = process.expect("a task should not crash its own host");
@@ -175,10 +185,6 @@ impl Hosts {
         }
         drop(running);
         disk.cut_power(&mut self.shared.lock().random);
-        // The peers detect a crashed process at once, but a power failure only by a timeout.
-        if self.shared.lock().random.chance(500) {
-            self.shared.report_crash(id, &address(id));
-        }
     }
 
     /// Replaces the disk of a crashed host with an empty one.
@@ -190,13 +196,12 @@ impl Hosts {
         }
     }
 
-    /// Drops all processes, which may refer to the hosts.
+    /// Ends the run, and drops all processes, which may refer to the hosts.
     pub(super) fn clear(&self) {
+        self.is_over.set(true);
         for id in self.ids() {
-            self.get(id).restart = None;
-            let processes = mem::take(&mut self.get(id).processes);
-            let running = self.get(id).running.take();
-            drop((processes, running));
+            let host = mem::take(&mut *self.get(id));
+            drop(host);
         }
     }
 
@@ -208,13 +213,20 @@ impl Hosts {
     pub(super) async fn drive(&self) -> Infallible {
         let mut timer = pin!(sleep_until(self.shared.origin));
         let mut last_poll = 0;
+        let mut busy_turns = 0;
         poll_fn(|context| {
             if mem::replace(&mut last_poll, self.shared.now()) < self.shared.now() {
                 VirtualTimeGuard::time_advanced();
+                busy_turns = 0;
             }
             // Wakeups during the rounds need not reach the runtime, because another round follows.
             self.shared.driver.take();
             let is_idle = (0..ROUNDS_MAX).any(|_| !self.run_round());
+            busy_turns += usize::from(!is_idle);
+            assert!(
+                busy_turns < BUSY_TURNS_MAX,
+                "a task never sleeps, so the virtual time stands still"
+            );
             self.shared.driver.register(context.waker());
             let is_due = self.deadline().is_some_and(|deadline| {
                 let deadline = self.shared.origin + Duration::from_nanos(deadline);

@@ -9,6 +9,7 @@ mod run;
 mod shared;
 
 use std::any::type_name;
+use std::future::pending;
 use std::marker::PhantomData;
 use std::rc::Rc;
 use std::time::Duration;
@@ -60,7 +61,10 @@ impl<M: RawStateMachine> TestCluster<M> {
     /// Panics if the host has crashed, or if it runs another type of state machine.
     #[track_caller]
     pub fn replica(&self, id: u64) -> Replica<M> {
-        assert!(self.is_up(id), "host {id} has crashed");
+        assert!(
+            self.is_up(id),
+            "host {id} has crashed; under random faults, use `TestCluster::any`"
+        );
         let Some(replica) = self.try_replica(id) else {
             let name = type_name::<M>();
             panic!("host {id} does not run `{name}`; use `TestCluster::view` after an upgrade");
@@ -78,24 +82,34 @@ impl<M: RawStateMachine> TestCluster<M> {
     ///
     /// This takes a millisecond, so that a loop of failing requests lets the time advance. It waits
     /// longer if there is no such replica.
+    ///
+    /// # Panics
+    ///
+    /// Panics if all hosts are up, and run other types of state machine.
     pub async fn any(&self) -> Replica<M> {
         loop {
-            sleep(TICK).await;
+            self.tick().await;
             let replicas = self.ids().into_iter().filter_map(|id| self.try_replica(id));
             let replicas = Vec::from_iter(replicas);
             if !replicas.is_empty() {
                 return self.hosts.shared.lock().random.pick(&replicas);
             }
+            assert!(
+                self.ids().into_iter().any(|id| !self.is_up(id)),
+                "no host runs `{}`; use `TestCluster::view` after an upgrade",
+                type_name::<M>()
+            );
         }
     }
 
-    /// Waits for a leader that a majority follows and can reach, and returns its id.
+    /// Waits for a leader that a majority follows and can reach, and returns its id. Like
+    /// [`any`](Self::any), this takes at least a millisecond.
     pub async fn leader(&self) -> u64 {
         loop {
+            self.tick().await;
             if let Some(leader) = self.current_leader() {
                 return leader;
             }
-            sleep(TICK).await;
         }
     }
 
@@ -117,6 +131,15 @@ impl<M: RawStateMachine> TestCluster<M> {
             hosts: self.hosts.clone(),
             has_random_faults: self.has_random_faults.clone(),
             machine: PhantomData,
+        }
+    }
+
+    /// Sleeps for a tick, or forever if the run is over, so that a leftover task from `tokio::spawn`
+    /// does not slow down the next run.
+    async fn tick(&self) {
+        sleep(TICK).await;
+        if self.hosts.is_over.get() {
+            pending().await
         }
     }
 
@@ -159,7 +182,12 @@ impl<M: RawStateMachine> TestCluster<M> {
     /// Cuts the power of a host, possibly in the middle of a write. Its tasks are dropped, and data
     /// that was not synced may be lost or torn. It has no effect on a host that is down.
     ///
-    /// For a graceful shutdown, await [`Replica::stop`] first.
+    /// For a graceful shutdown, await [`Replica::stop`] first. In both cases, the replica's handles
+    /// and observers report a requested stop.
+    ///
+    /// # Panics
+    ///
+    /// Panics if one of the host's own [tasks](App::task) calls it.
     pub fn crash(&self, id: u64) {
         self.hosts.crash(id);
     }

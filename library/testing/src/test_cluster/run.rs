@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use littleraft::internal::VirtualTimeGuard;
 use littleraft::raw::RawStateMachine;
+use littleraft::status::Status;
 use send_wrapper::SendWrapper;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -60,13 +61,17 @@ impl<M: RawStateMachine> Test<M> {
 
     /// Sets the seeds. Defaults to `1..=1`. If the environment variable `LITTLE_RAFT_TEST_SEED` is
     /// set, only that seed runs.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the range is empty.
     pub fn seeds(mut self, seeds: RangeInclusive<u64>) -> Self {
+        assert!(!seeds.is_empty(), "the range of seeds is empty: {seeds:?}");
         self.seeds = seeds;
         self
     }
 
-    /// Sets the virtual time after which a run fails, so that a test cannot hang. Defaults to ten
-    /// minutes.
+    /// Sets the virtual time after which a run fails. Defaults to ten minutes.
     pub fn time_limit(mut self, limit: Duration) -> Self {
         self.time_limit = limit;
         self
@@ -91,15 +96,16 @@ impl<M: RawStateMachine> Test<M> {
         let seeds = selected_seed().map_or(self.seeds.clone(), |seed| seed..=seed);
         let mut start = Instant::now();
         for seed in seeds {
-            while start < Instant::now() {
-                start += ALIGNMENT;
-            }
-            sleep_until(start).await;
             let run = Run::new(seed, self.replicas);
             let outcome = AssertUnwindSafe(self.supervise(&run, &mut test)).catch_unwind();
             if let Err(panic) = outcome.await {
                 panic!("{}", run.report(&*panic));
             }
+            drop(run);
+            while start < Instant::now() {
+                start += ALIGNMENT;
+            }
+            sleep_until(start).await;
         }
     }
 
@@ -118,8 +124,9 @@ impl<M: RawStateMachine> Test<M> {
             biased;
             () = body => {}
             () = sleep(self.time_limit) => panic!(
-                "the test has not finished after {:?} of virtual time, which does not wait for real \
-                 sockets, files or threads; if the test needs longer, raise `Test::time_limit`",
+                "the test has not finished after {:?} of virtual time; check whether it waits for a \
+                 host that is paused or down, or for a real socket, file or thread; if it needs \
+                 longer, raise `Test::time_limit`",
                 self.time_limit
             ),
             never = cluster.run_faults() => match never {},
@@ -165,12 +172,28 @@ impl Run {
         let message = message.or(panic.downcast_ref::<&str>().copied());
         let (seed, shared) = (self.seed, &self.hosts.shared);
         let events = Vec::from(shared.lock().history.clone()).join("\n");
+        let hosts = self.hosts.ids().into_iter().map(|id| self.describe(id));
+        let hosts = Vec::from_iter(hosts).join("\n");
         format!(
-            "seed {seed} failed after {:.3} s: {}\nThe last events:\n{events}\n\
+            "seed {seed} failed after {:.3} s: {}\nThe last events:\n{events}\nThe hosts:\n{hosts}\n\
              To replay it, run this test with {SEED_VARIABLE}={seed}",
             shared.origin.elapsed().as_secs_f64(),
             message.unwrap_or("no panic message"),
         )
+    }
+
+    fn describe(&self, id: u64) -> String {
+        let state = match self.hosts.status(id) {
+            None if self.hosts.get(id).restart.is_none() => "runs no `App`".into(),
+            None => "is down".into(),
+            Some(Status {
+                stopped: Some(reason),
+                ..
+            }) => format!("has stopped: {reason}"),
+            Some(_) if self.hosts.get(id).is_paused => "is paused".into(),
+            Some(status) => format!("is up, and has applied {} entries", status.applied),
+        };
+        format!("  {id} {state}")
     }
 }
 

@@ -110,11 +110,13 @@ impl Shared {
     }
 
     /// Reports a crash to the hosts that can reach `host`, as TCP does if the host itself is up.
-    pub(super) fn report_crash(&self, host: u64, address: &str) {
+    pub(super) fn report_crash(&self, host: u64) {
         let state = self.lock();
-        for (peer, inbox) in state.inboxes.values() {
-            if !state.network.cut.contains(&(host, *peer)) {
-                inbox.crashed(address);
+        for (_, crashed) in state.inboxes.values().filter(|(own, _)| *own == host) {
+            for (peer, inbox) in state.inboxes.values() {
+                if *peer != host && !state.network.cut.contains(&(host, *peer)) {
+                    inbox.crashed(crashed.address());
+                }
             }
         }
     }

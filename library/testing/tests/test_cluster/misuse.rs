@@ -1,8 +1,12 @@
 //! Mistakes in a test give an error instead of hanging.
 
+use std::future::poll_fn;
+use std::ops::RangeInclusive;
+use std::task::Poll;
 use std::time::Duration;
 
 use littleraft::Replica;
+use littleraft::membership::Witness;
 use littleraft::transport::MemoryCluster;
 use littleraft_testing::{App, Test};
 
@@ -54,7 +58,7 @@ async fn wait_for_a_real_socket_ends_at_the_time_limit() {
             let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
             drop(listener.accept().await);
         });
-    assert_fails(test, "does not wait for real sockets").await;
+    assert_fails(test, "a real socket").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -91,4 +95,38 @@ async fn retry_loop_without_a_sleep_is_rejected() {
         while replica.propose(1).await.is_err() {}
     });
     assert_fails(test, "sleep before you repeat").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn loop_around_leader_lets_the_time_advance() {
+    let test = counters().run(async |cluster| {
+        let old = cluster.leader().await;
+        drop(cluster.replica(old).transfer_leadership(None));
+        while cluster.leader().await == old {}
+    });
+    test.await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn wait_for_another_type_is_rejected() {
+    let test = counters().run(async |cluster| drop(cluster.view::<Witness>().any().await));
+    assert_fails(test, "use `TestCluster::view`").await;
+}
+
+#[test]
+#[should_panic(expected = "the range of seeds is empty")]
+fn empty_range_of_seeds_is_rejected() {
+    drop(counters().seeds(RangeInclusive::new(5, 1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn task_that_never_sleeps_is_rejected() {
+    let app = App::new(Counter::default).task(async |_| {
+        let spin = poll_fn(|context| {
+            context.waker().wake_by_ref();
+            Poll::Pending
+        });
+        spin.await
+    });
+    assert_fails(Test::new(app).run(async |_| {}), "never sleeps").await;
 }

@@ -69,6 +69,7 @@ async fn failure_shows_the_seed_and_the_last_faults() {
         "seed 7 failed",
         "2 crashes",
         "3 is isolated",
+        "2 is down",
         "becomes the leader",
         "LITTLE_RAFT_TEST_SEED=7",
     ] {
