@@ -1,5 +1,5 @@
-//! Measures how long the test cluster takes for a virtual hour of three replicas, with one write per
-//! second.
+//! Measures how long the test cluster takes for a virtual hour of three replicas, with one write
+//! per second.
 //!
 //! `virtual_time [--rounds 3] [--json]`
 

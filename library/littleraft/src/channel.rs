@@ -1,7 +1,8 @@
 //! Channels whose receiver takes a batch at a time, and the limits that bound them.
 //!
-//! An item from a caller or a peer carries a [`Permit`], so its limit applies wherever it waits. The
-//! other items are outputs of the core, which has its own limits, or the results of those outputs.
+//! An item from a caller or a peer carries a [`Permit`], so its limit applies wherever it waits.
+//! The other items are outputs of the core, which has its own limits, or the results of those
+//! outputs.
 
 use std::future::poll_fn;
 use std::sync::Arc;

@@ -56,8 +56,8 @@ pub(crate) struct Applied {
     pub(crate) next_deadline: Option<u64>,
 }
 
-/// A handle to the workers of a running member. Each worker holds a clone, so the channel of reports
-/// closes only when all of them have released their resources.
+/// A handle to the workers of a running member. Each worker holds a clone, so the channel of
+/// reports closes only when all of them have released their resources.
 #[derive(Clone)]
 pub(crate) struct Workers {
     pub(crate) host: Arc<dyn Host>,
@@ -93,7 +93,8 @@ impl Workers {
         self.host.spawn(kind, task)
     }
 
-    /// Runs `job` on a new worker, and returns its result. The job is not cancelled with the future.
+    /// Runs `job` on a new worker, and returns its result. The job is not cancelled with the
+    /// future.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         kind: TaskKind,

@@ -1,8 +1,8 @@
 //! Test an application of [Little Raft](littleraft) under faults, on virtual time.
 //!
 //! A [`Test`] runs real replicas on simulated hosts, with a simulated network and simulated disks.
-//! Your code gets ordinary [`Replica`](littleraft::Replica) handles, and shares tokio's paused clock
-//! with them. An hour of cluster time takes seconds, and a seed always produces the same run.
+//! Your code gets ordinary [`Replica`](littleraft::Replica) handles, and shares tokio's paused
+//! clock with them. An hour of cluster time takes seconds, and a seed always produces the same run.
 //!
 //! ```
 //! # use littleraft::{Context, StateMachine};

@@ -1,5 +1,5 @@
-//! The apply worker, which owns the state machine. It applies committed entries in slices of limited
-//! duration, and serves reads in between.
+//! The apply worker, which owns the state machine. It applies committed entries in slices of
+//! limited duration, and serves reads in between.
 
 pub(crate) mod backlog;
 mod snapshot_policy;
@@ -236,7 +236,8 @@ impl<M: RawStateMachine> Applier<M> {
         Ok(())
     }
 
-    /// Applies entries for at most one [`APPLY_SLICE`], stores the state, and answers their callers.
+    /// Applies entries for at most one [`APPLY_SLICE`], stores the state, and answers their
+    /// callers.
     async fn apply_slice(&mut self, runs: &[Arc<[Entry]>]) -> Result<(), StopReason> {
         let end = self.workers.host.coarse_uptime() + APPLY_SLICE;
         let previous = self.applied();
@@ -300,8 +301,8 @@ impl<M: RawStateMachine> Applier<M> {
         Ok(())
     }
 
-    /// Repeats an operation for as long as it fails with a transient I/O error. In the meantime, the
-    /// replica keeps replicating and voting, but is not eligible to lead.
+    /// Repeats an operation for as long as it fails with a transient I/O error. In the meantime,
+    /// the replica keeps replicating and voting, but is not eligible to lead.
     async fn retry<T>(
         &mut self,
         index: u64,
@@ -337,8 +338,8 @@ impl<M: RawStateMachine> Applier<M> {
         Ok(value)
     }
 
-    /// Continues with the received snapshot that has replaced the next entries. The Raft loop queues
-    /// it before it resets the log.
+    /// Continues with the received snapshot that has replaced the next entries. The Raft loop
+    /// queues it before it resets the log.
     fn skip_to_snapshot(&mut self, error: StorageError) -> Result<(), StopReason> {
         self.receive();
         let position = self
@@ -435,7 +436,8 @@ impl<M: RawStateMachine> Applier<M> {
         first: u64,
         max_bytes: usize,
     ) -> Result<Vec<Entry>, ReadError> {
-        // Until the log is reset after a snapshot, it may contain entries that were never committed.
+        // Until the log is reset after a snapshot, it may contain entries that were never
+        // committed.
         if first <= self.installed {
             return Err(ReadError::Compacted { index: first });
         }

@@ -102,7 +102,8 @@ impl SnapshotPolicy {
             || self.new_bytes as u64 >= stagger(max_bytes as u64, self.id).max(1)
     }
 
-    /// Takes a view of the state, and saves it on another worker, which passes the result to `done`.
+    /// Takes a view of the state, and saves it on another worker, which passes the result to
+    /// `done`.
     pub(super) fn save<M: RawStateMachine>(
         &mut self,
         state: &Replicated<M>,
@@ -187,8 +188,8 @@ impl SnapshotPolicy {
     }
 }
 
-/// Lowers a threshold by up to a quarter, depending on the replica, so that the replicas rarely pause
-/// and need additional memory at the same time (thesis §5.1.2).
+/// Lowers a threshold by up to a quarter, depending on the replica, so that the replicas rarely
+/// pause and need additional memory at the same time (thesis §5.1.2).
 fn stagger(threshold: u64, id: ReplicaId) -> u64 {
     // Fibonacci hashing spreads consecutive ids evenly. The result is a fraction of 2⁶⁴.
     let fraction = id.0.wrapping_sub(1).wrapping_mul(0x9E37_79B9_7F4A_7C15);

@@ -71,8 +71,8 @@ impl<M: RawStateMachine> Builder<M> {
         }
     }
 
-    /// Starts the replica as a task of `host`, without waiting. [`Replica::started`] also returns the
-    /// errors of its disk. The state machine and the `repairer` may use any disk.
+    /// Starts the replica as a task of `host`, without waiting. [`Replica::started`] also returns
+    /// the errors of its disk. The state machine and the `repairer` may use any disk.
     ///
     /// # Errors
     /// Returns an error if the settings are invalid, or if the transport fails.

@@ -177,8 +177,8 @@ impl<M: RawStateMachine> Builder<M> {
     /// Sets the address that this replica advertises to its peers, which is a `host:port` for TCP.
     /// Defaults to its address in [`members`](Self::members).
     ///
-    /// A replica can restart at a new address, on any transport. Its peers switch to the new address
-    /// as soon as the replica responds there. Also record that address with
+    /// A replica can restart at a new address, on any transport. Its peers switch to the new
+    /// address as soon as the replica responds there. Also record that address with
     /// [`set_address`](crate::membership::MemberChange::set_address), because a member can only
     /// rejoin at its recorded address after a disk loss.
     pub fn address(mut self, address: impl ToString) -> Self {
@@ -347,10 +347,10 @@ impl<M: RawStateMachine> Builder<M> {
     /// Starts the replica with an in-memory state machine.
     ///
     /// `factory` returns a new state, at each start and after a repair. The first leader of a new
-    /// cluster stores its own as the [initial state](crate::guide::state_machine#the-initial-state),
-    /// which must fit into half a message. Every replica then
-    /// [restores](crate::StateMachine::restore) that state or its latest snapshot, and replays the
-    /// log.
+    /// cluster stores its own as the
+    /// [initial state](crate::guide::state_machine#the-initial-state), which must fit into half a
+    /// message. Every replica then [restores](crate::StateMachine::restore) that state or its
+    /// latest snapshot, and replays the log.
     ///
     /// The factory runs on the replica's thread, so it must capture anything thread-local that it
     /// needs, such as a handle to an async runtime.

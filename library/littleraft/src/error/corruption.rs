@@ -16,8 +16,8 @@ pub enum Corruption {
 }
 
 impl Corruption {
-    /// Returns the corruption that has stopped a running member. A panic or a divergence does not count,
-    /// because a repair would hide the bug that caused it.
+    /// Returns the corruption that has stopped a running member. A panic or a divergence does not
+    /// count, because a repair would hide the bug that caused it.
     pub fn of(reason: &StopReason) -> Option<Self> {
         match reason {
             StopReason::Corrupt(text) => Some(Self::Log(text.to_string())),

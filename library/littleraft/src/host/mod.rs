@@ -1,5 +1,5 @@
-//! The source of all time, randomness and concurrency. A simulator replaces it, and thereby runs the
-//! same replica on virtual time.
+//! The source of all time, randomness and concurrency. A simulator replaces it, and thereby runs
+//! the same replica on virtual time.
 //!
 //! Times are nanoseconds on the host's monotonic clock.
 

@@ -29,7 +29,8 @@ thread_local! {
     static VIRTUAL_TIME_GUARDS: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Marks the current thread as one that runs replicas on virtual time, and must therefore not block.
+/// Marks the current thread as one that runs replicas on virtual time, and must therefore not
+/// block.
 #[derive(Debug)]
 pub struct VirtualTimeGuard(PhantomData<*const ()>);
 

@@ -83,8 +83,8 @@ impl<M: RawStateMachine> Lifecycle<M> {
         joiner
     }
 
-    /// Repeats the join request until a cluster lists this replica, or until it may found one. In the
-    /// meantime, requests wait or time out, and `machine` serves stale reads.
+    /// Repeats the join request until a cluster lists this replica, or until it may found one. In
+    /// the meantime, requests wait or time out, and `machine` serves stale reads.
     pub(super) async fn request_admission(
         &mut self,
         joiner: &mut Joiner,
@@ -196,8 +196,8 @@ impl<M: RawStateMachine> Lifecycle<M> {
         Ok(())
     }
 
-    /// Logs why the replica waits. A repair now counts as started, so that the application can serve
-    /// its status.
+    /// Logs why the replica waits. A repair now counts as started, so that the application can
+    /// serve its status.
     fn report_wait(&self, reason: &JoinError, transport_error: Option<String>) {
         let detail = match (reason, transport_error) {
             (JoinError::NoReply(_), Some(error)) => format!(" (last error: {error})"),

@@ -90,8 +90,8 @@ impl<M: RawStateMachine> Lifecycle<M> {
         }
     }
 
-    /// Opens the data, and enters a cluster unless the log already names one. After a repair, a leader
-    /// has already granted the `admission` of the new directory.
+    /// Opens the data, and enters a cluster unless the log already names one. After a repair, a
+    /// leader has already granted the `admission` of the new directory.
     async fn start(
         &mut self,
         mut admission: Option<Admission>,

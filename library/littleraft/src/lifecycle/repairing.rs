@@ -64,8 +64,8 @@ impl<M: RawStateMachine> Lifecycle<M> {
         Ok(admission)
     }
 
-    /// Lets the application close the state's files. Requests fail in the meantime, because its hook
-    /// may wait for code that waits for a request.
+    /// Lets the application close the state's files. Requests fail in the meantime, because its
+    /// hook may wait for code that waits for a request.
     fn release_state_files(&mut self) {
         if let Some(hook) = &mut self.before_repair {
             self.env.requests.close(&self.env.status);
@@ -88,7 +88,8 @@ impl<M: RawStateMachine> Lifecycle<M> {
         }
     }
 
-    /// Drops a corrupt part of the log that the state covers. Returns `error` if that does not help.
+    /// Drops a corrupt part of the log that the state covers. Returns `error` if that does not
+    /// help.
     pub(super) fn repair_locally(&self, machine: &M, error: StartError) -> Result<(), StartError> {
         let id = self.env.settings.id;
         if let (StartError::Storage(StorageError::Corrupt(cause)), Some(repairer)) =

@@ -13,7 +13,8 @@ use crate::workers::Applied;
 
 /// The delay between a member's return and the comparison, so that it can cover several members.
 const COMPARE_AFTER: Duration = Duration::from_millis(500);
-/// The delay before a wake-up is proposed again. The earlier one may be lost, or just not applied yet.
+/// The delay before a wake-up is proposed again. The earlier one may be lost, or just not applied
+/// yet.
 const WAKE_AGAIN: Duration = Duration::from_millis(500);
 
 pub(super) struct LeaderTimers {

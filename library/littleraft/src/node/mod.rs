@@ -9,8 +9,8 @@
 //! ```
 //!
 //! Each *step* passes all queued inputs to the core (`inputs.rs`), and distributes its outputs
-//! (`outputs.rs`). A step never blocks, so slow I/O cannot cause an election. Between two steps, the
-//! loop polls the *procedures*, such as snapshot transfers and membership changes.
+//! (`outputs.rs`). A step never blocks, so slow I/O cannot cause an election. Between two steps,
+//! the loop polls the *procedures*, such as snapshot transfers and membership changes.
 
 mod events;
 mod inputs;
@@ -144,7 +144,8 @@ struct Node<'a, M: RawStateMachine> {
     stopping: Option<StopReason>,
 }
 
-/// Runs a member until it stops, and until its workers have released the disk and the state machine.
+/// Runs a member until it stops, and until its workers have released the disk and the state
+/// machine.
 pub(crate) async fn run_member<M: RawStateMachine>(
     env: &mut Env<M>,
     data: MemberData<M>,

@@ -218,7 +218,8 @@ fn create_core<M: RawStateMachine>(
     ))
 }
 
-/// Under a rate limit, ten chunks are sent per second, so that the transfer does not appear stalled.
+/// Under a rate limit, ten chunks are sent per second, so that the transfer does not appear
+/// stalled.
 fn chunk_bytes<M: RawStateMachine>(env: &Env<M>) -> usize {
     let by_rate = env
         .config

@@ -1,5 +1,5 @@
-//! A running member's traffic with its peers. The transport uses addresses and the core uses ids, so
-//! pings find out which replica is where, and how fast it responds.
+//! A running member's traffic with its peers. The transport uses addresses and the core uses ids,
+//! so pings find out which replica is where, and how fast it responds.
 
 mod addresses;
 pub(crate) mod admission;
@@ -341,9 +341,9 @@ fn cluster_mismatch(raft: &Raft, message: &Message) -> Option<String> {
     })
 }
 
-/// Returns whether this replica was the sole initial member of its cluster, and another cluster with
-/// the same settings has a leader and lists its id. A sole member bootstraps again after losing its
-/// disk, unless a ping reaches it in time.
+/// Returns whether this replica was the sole initial member of its cluster, and another cluster
+/// with the same settings has a leader and lists its id. A sole member bootstraps again after
+/// losing its disk, unless a ping reaches it in time.
 fn is_from_original(raft: &Raft, message: &Message, ping: &Ping) -> bool {
     let own = raft.config().id;
     let membership = raft.membership();

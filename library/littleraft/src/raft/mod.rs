@@ -195,7 +195,8 @@ impl SharedCore {
         self.read(|core| core.raft.election_timeout())
     }
 
-    /// Calls `find` now and after each step of the Raft loop, until it returns a value. Cancel-safe.
+    /// Calls `find` now and after each step of the Raft loop, until it returns a value.
+    /// Cancel-safe.
     pub(crate) async fn until<T>(&self, mut find: impl FnMut(&Core) -> Option<T>) -> T {
         loop {
             if let Some(found) = self.read(&mut find) {

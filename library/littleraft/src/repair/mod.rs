@@ -4,15 +4,15 @@
 //!    unreadable, the member first keeps serving until the others form a majority
 //!    (`Node::stop_for_repair`).
 //! 2. `Lifecycle::live` calls `repair` (`lifecycle/repairing.rs`), which asks to join with a new
-//!    directory id. It repeats that request like any new replica (`lifecycle/joining.rs`). The member
-//!    file supplies the cluster and the addresses that the corrupt log cannot.
+//!    directory id. It repeats that request like any new replica (`lifecycle/joining.rs`). The
+//!    member file supplies the cluster and the addresses that the corrupt log cannot.
 //! 3. The leader adds the new directory as a learner (`peers/admission.rs`).
 //! 4. Only once that is committed does the replica move its data aside (`quarantine.rs`), because
 //!    such a leader has all committed entries. It then starts again, empty.
 //! 5. When it has caught up, the new directory takes the role of the old one (the core's
 //!    `thesis/membership/replacement.rs`).
-//! 6. The replica deletes the old data (`writer.rs`). `quarantine.rs` does so at once if the disk has
-//!    no room for two copies.
+//! 6. The replica deletes the old data (`writer.rs`). `quarantine.rs` does so at once if the disk
+//!    has no room for two copies.
 //!
 //! The only local remedy is to drop a corrupt log prefix that the state covers (`local.rs`). A
 //! diverged state is never repaired, because that would hide a bug in `apply`.

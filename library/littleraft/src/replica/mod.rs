@@ -380,7 +380,8 @@ impl<M: RawStateMachine> Replica<M> {
     ///
     /// # Errors
     /// Returns the stop reason if the replica stops and its final status does not satisfy the
-    /// condition. If the condition panics, returns [`StopReason::Panic`], but the replica continues.
+    /// condition. If the condition panics, returns [`StopReason::Panic`], but the replica
+    /// continues.
     pub fn status_when(
         &self,
         mut condition: impl FnMut(&Status) -> bool + Send + 'static,

@@ -33,7 +33,8 @@ pub(crate) async fn change_members(
     let removed = || core.until(|core| check_own_removal(core, change));
     let committed = commit(core, ticket, change, last_attempt);
     if change.if_version.is_some() {
-        // A removal does not prove that the condition held, because another request may have caused it.
+        // A removal does not prove that the condition held, because another request may have caused
+        // it.
         committed.await?;
     } else {
         or(removed().map(|_| Ok(())), committed).await?;

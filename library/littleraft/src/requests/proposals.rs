@@ -68,9 +68,9 @@ pub(crate) struct Proposals<R> {
     /// If the last attempt has not reached the local log by this time, a no-op is sent to detect
     /// whether the attempt was lost.
     noop_at: u64,
-    /// The maximum number of attempts that have not reached the local log. It halves after a gap and
-    /// grows with each appended attempt, like TCP's congestion window. Without it, a transport that
-    /// reorders messages would make this replica resend all commands in every round trip.
+    /// The maximum number of attempts that have not reached the local log. It halves after a gap
+    /// and grows with each appended attempt, like TCP's congestion window. Without it, a transport
+    /// that reorders messages would make this replica resend all commands in every round trip.
     window: usize,
 }
 

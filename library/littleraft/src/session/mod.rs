@@ -47,8 +47,8 @@ use serde::{Deserialize, Serialize};
 /// ```
 ///
 /// A session can be neither cloned nor deserialized, because two copies would issue the same keys,
-/// and the cluster would drop new commands as retries. Share it in a `Mutex`, and register a new one
-/// after a restart. A stored [`RequestId`] of the old session can still be retried.
+/// and the cluster would drop new commands as retries. Share it in a `Mutex`, and register a new
+/// one after a restart. A stored [`RequestId`] of the old session can still be retried.
 ///
 /// ```compile_fail,E0277
 /// let _ = <littleraft::request::Session as Clone>::clone;

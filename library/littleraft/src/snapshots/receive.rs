@@ -2,8 +2,8 @@
 //! which a durable state machine avoids writing a large snapshot twice.
 //!
 //! For staged data, the file is a small placeholder with the sessions and the stager's name for the
-//! data. It is durable before the log is reset, so the installation stays atomic. It is never sent to
-//! another replica, because a durable state machine creates a new snapshot for that.
+//! data. It is durable before the log is reset, so the installation stays atomic. It is never sent
+//! to another replica, because a durable state machine creates a new snapshot for that.
 
 use std::future::poll_fn;
 use std::io::{self, Read};
@@ -171,7 +171,8 @@ impl SnapshotReceiver {
         Ok(Sink::Stager(sender, placeholder))
     }
 
-    /// Makes the snapshot durable and visible if it is complete and intact, and deletes it otherwise.
+    /// Makes the snapshot durable and visible if it is complete and intact, and deletes it
+    /// otherwise.
     async fn finish(&self, partial: Partial, appended: io::Result<()>) -> io::Result<()> {
         match partial.sink {
             Sink::File(file) if appended.is_ok() && is_intact(file.checksum()) => {
@@ -213,8 +214,8 @@ impl Partial {
     }
 }
 
-/// Ends an incomplete transfer. A file is kept, so that the transfer can resume. A stager deletes its
-/// data, which must not overlap with the next snapshot.
+/// Ends an incomplete transfer. A file is kept, so that the transfer can resume. A stager deletes
+/// its data, which must not overlap with the next snapshot.
 async fn suspend(partial: Option<Partial>) {
     if let Some(Sink::Stager(chunks, placeholder)) = partial.map(|partial| partial.sink) {
         drop(chunks);

@@ -113,8 +113,8 @@ impl<M: RawStateMachine> SnapshotSender<M> {
         }
     }
 
-    /// Opens a snapshot that reaches `index_min`. A saved one is preferred to a new view, because it
-    /// needs no further memory, and its transfer can resume after this replica restarts.
+    /// Opens a snapshot that reaches `index_min`. A saved one is preferred to a new view, because
+    /// it needs no further memory, and its transfer can resume after this replica restarts.
     async fn open(
         &self,
         to: MemberId,
@@ -206,7 +206,8 @@ impl<M: RawStateMachine> SnapshotSender<M> {
         }
     }
 
-    /// Returns `value` once `time` has passed and the follower is in contact, or never if it is `None`.
+    /// Returns `value` once `time` has passed and the follower is in contact, or never if it is
+    /// `None`.
     async fn when_due(&self, to: MemberId, time: u64, value: Option<u64>) -> u64 {
         self.core.host.sleep_until(time).await;
         self.core
@@ -244,7 +245,8 @@ impl<M: RawStateMachine> SnapshotSender<M> {
         TransferOutcome::Received
     }
 
-    /// Waits until the entries after `position` have been compacted, or the follower has stayed away.
+    /// Waits until the entries after `position` have been compacted, or the follower has stayed
+    /// away.
     async fn obsolete(&self, to: MemberId, position: LogId) -> TransferOutcome {
         loop {
             let needed = self.core.until(|core| needed_index(core, to));

@@ -1,7 +1,7 @@
 //! Reads the chunks of an outgoing snapshot on a worker.
 //!
-//! A view can only be written from its beginning, so the worker makes a *pass* over the snapshot, and
-//! blocks whenever it is a chunk ahead. A request for any other offset starts a new pass.
+//! A view can only be written from its beginning, so the worker makes a *pass* over the snapshot,
+//! and blocks whenever it is a chunk ahead. A request for any other offset starts a new pass.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

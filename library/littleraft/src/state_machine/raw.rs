@@ -365,7 +365,8 @@ impl Snapshot for Vec<u8> {
 pub trait Stager: Send + Sync + 'static {
     /// Durably stores the snapshot at `position`, and returns a short name for the stored data.
     /// This method runs on its own thread, for one snapshot at a time, and must not change the
-    /// current state. It may be called again for the same position, so each call needs its own name.
+    /// current state. It may be called again for the same position, so each call needs its own
+    /// name.
     ///
     /// [`RawStateMachine::restore`] later receives that name instead of the snapshot, possibly
     /// after a restart. If the data is missing or corrupt by then, `restore` must change nothing

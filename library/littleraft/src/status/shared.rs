@@ -263,7 +263,8 @@ impl SharedStatus {
         }
     }
 
-    /// Records what an event shows about the disk or the network, and returns whether to report the event.
+    /// Records what an event shows about the disk or the network, and returns whether to report the
+    /// event.
     fn record(&self, event: &Event) -> bool {
         match event {
             Event::Synced(latency) => {

@@ -49,8 +49,9 @@ pub struct Status {
     /// The last index at which the state machine's digest matched
     /// the digests of a majority of the replicas, or 0 if there has been no match since startup.
     pub last_matching_digest: u64,
-    /// The last comparison since startup in which another replica had a different digest. It remains
-    /// set after the digests agree again, because wrong results may have been served in between.
+    /// The last comparison since startup in which another replica had a different digest. It
+    /// remains set after the digests agree again, because wrong results may have been served in
+    /// between.
     pub digest_mismatch: Option<DigestMismatch>,
     /// The members of the cluster. Until the replica has one, the members that it expects.
     #[serde(serialize_with = "as_list")]

@@ -23,7 +23,8 @@ impl SnapshotFiles {
     /// Returns the files, and the newest intact snapshot.
     ///
     /// Newer snapshots that are corrupt or unreadable are deleted, so that they do not count toward
-    /// the two retained ones. If no intact snapshot covers the compacted entries, nothing is deleted.
+    /// the two retained ones. If no intact snapshot covers the compacted entries, nothing is
+    /// deleted.
     pub(super) fn recover(
         store: SnapshotStore,
         log: &Restored,

@@ -103,8 +103,8 @@ impl Storage {
         }
     }
 
-    /// Makes the replica a member of `cluster`, whose membership at a `committed` position lists it.
-    /// The identity is written last, so a crash before that leaves it without a cluster.
+    /// Makes the replica a member of `cluster`, whose membership at a `committed` position lists
+    /// it. The identity is written last, so a crash before that leaves it without a cluster.
     pub(crate) fn enter(
         &mut self,
         cluster: u64,

@@ -77,7 +77,8 @@ impl Network {
         }
     }
 
-    /// Also reports the traffic. The recipient must be known, because a listener may keep state per id.
+    /// Also reports the traffic. The recipient must be known, because a listener may keep state per
+    /// id.
     pub(crate) fn send_to_member(&self, address: &str, message: Box<Message>) {
         if self.observer.has_listener() && !self.partition.is_cut_off() {
             self.observer

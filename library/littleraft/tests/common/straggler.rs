@@ -45,8 +45,8 @@ impl ProxiedCluster {
             .timing(timing())
             .config(test_config(|config| {
                 config.retained_entries = Some(20);
-                // Retain no log for lagging followers. Otherwise, a new leader would assume that the
-                // lagging replica is reachable and postpone compaction.
+                // Retain no log for lagging followers. Otherwise, a new leader would assume that
+                // the lagging replica is reachable and postpone compaction.
                 config.catch_up_bytes = 0;
                 config.snapshot_rate = Some(2 * STATE_BYTES);
                 config.cache_bytes = 1 << 20;

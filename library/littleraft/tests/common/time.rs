@@ -32,8 +32,8 @@ thread_local! {
         const { RefCell::new(BTreeMap::new()) };
 }
 
-/// A test cluster without replicas. While it exists, [`test_builder`](super::test_builder) puts each
-/// replica on the host with its id, and all waits of this thread advance the virtual time.
+/// A test cluster without replicas. While it exists, [`test_builder`](super::test_builder) puts
+/// each replica on the host with its id, and all waits of this thread advance the virtual time.
 pub struct VirtualTime {
     number: u64,
     cluster: TestCluster<Journal>,

@@ -95,7 +95,8 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         (
             "join with an address that is in use",
             &|| {
-                // The reply goes to the member at that address, so only the leader can report the mistake.
+                // The reply goes to the member at that address, so only the leader can report the
+                // mistake.
                 let joiner = join(4, first).address(third).listen(&fourth);
                 let joiner = joiner
                     .start(Journal::default)

@@ -93,8 +93,9 @@ where
 ///
 /// The state machine is also reopened between each `apply` and its `commit`, as after a crash. It
 /// must then have lost the command, or report it as its
-/// [`applied_index`](DurableStateMachine::applied_index). [`is_empty`](DurableStateMachine::is_empty)
-/// must distinguish the initial state from all others, even if no position was committed.
+/// [`applied_index`](DurableStateMachine::applied_index).
+/// [`is_empty`](DurableStateMachine::is_empty) must distinguish the initial state from all others,
+/// even if no position was committed.
 ///
 /// # Errors
 /// Returns the first violated requirement.

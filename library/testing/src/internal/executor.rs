@@ -88,14 +88,15 @@ impl Executor {
         }
     }
 
-    /// Embeds the executor in another one, whose tasks use the host as well. The host then reads its
-    /// time from `clock`, and each wakeup of a later task also wakes `owner`.
+    /// Embeds the executor in another one, whose tasks use the host as well. The host then reads
+    /// its time from `clock`, and each wakeup of a later task also wakes `owner`.
     pub fn follow(&mut self, clock: impl Fn() -> Now + Send + 'static, owner: Waker) {
         self.shared.lock().clock = Some(Box::new(clock));
         self.owner = owner;
     }
 
-    /// Adds a task of the application. Like the Raft loop, it is never [interrupted](Self::interrupt).
+    /// Adds a task of the application. Like the Raft loop, it is never
+    /// [interrupted](Self::interrupt).
     pub fn spawn_local(&mut self, future: LocalFuture) {
         let number = self.shared.lock().next_number();
         self.add(

@@ -113,8 +113,8 @@ impl<M: RawStateMachine> TestCluster<M> {
         }
     }
 
-    /// Returns a random number below `bound`, or zero if `bound` is zero. It depends on the seed, so
-    /// a workload that uses it can be replayed.
+    /// Returns a random number below `bound`, or zero if `bound` is zero. It depends on the seed,
+    /// so a workload that uses it can be replayed.
     pub fn random(&self, bound: u64) -> u64 {
         self.hosts.shared.lock().random.below(bound)
     }
@@ -134,8 +134,8 @@ impl<M: RawStateMachine> TestCluster<M> {
         }
     }
 
-    /// Sleeps for a tick, or forever if the run is over, so that a leftover task from `tokio::spawn`
-    /// does not slow down the next run.
+    /// Sleeps for a tick, or forever if the run is over, so that a leftover task from
+    /// `tokio::spawn` does not slow down the next run.
     async fn tick(&self) {
         sleep(TICK).await;
         if self.hosts.is_over.get() {
@@ -226,8 +226,8 @@ impl<M: RawStateMachine> TestCluster<M> {
         self.record(format!("{id} is wiped"));
     }
 
-    /// Suspends all tasks of a host, as a frozen virtual machine would. Its clock keeps running, and
-    /// its requests neither complete nor time out until it resumes.
+    /// Suspends all tasks of a host, as a frozen virtual machine would. Its clock keeps running,
+    /// and its requests neither complete nor time out until it resumes.
     pub fn pause(&self, id: u64) {
         self.hosts.get(id).is_paused = true;
         self.record(format!("{id} is paused"));

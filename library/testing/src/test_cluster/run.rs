@@ -29,8 +29,8 @@ const ALIGNMENT: Duration = Duration::from_millis(1 << 18);
 /// A test that runs once per seed, each time on a new [`TestCluster`].
 ///
 /// The seed determines the latencies, the order of the replicas' tasks and the random faults. By
-/// default, each replica takes a snapshot about every 20 entries and keeps no older entries, so that
-/// a short test includes restores and snapshot transfers. Set
+/// default, each replica takes a snapshot about every 20 entries and keeps no older entries, so
+/// that a short test includes restores and snapshot transfers. Set
 /// [`snapshot_entries`](littleraft::config::Config::snapshot_entries) to override that.
 #[must_use = "a test does nothing until `run` is awaited"]
 pub struct Test<M: RawStateMachine> {

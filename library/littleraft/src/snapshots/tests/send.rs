@@ -333,7 +333,8 @@ fn lost_empty_last_chunk_is_resent() {
     assert_eq!(leader.reply(Stored(end)), format!("chunk at {end}"));
 }
 
-/// After installing the snapshot, the follower needs the entries that were appended in the meantime.
+/// After installing the snapshot, the follower needs the entries that were appended in the
+/// meantime.
 #[test]
 fn log_is_retained_until_a_snapshot_stalls_for_a_minute() {
     let mut leader = Leader::sending();
