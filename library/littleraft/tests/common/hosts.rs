@@ -15,7 +15,7 @@ use littleraft::{Builder, Replica};
 
 use super::store::{Mode, Store};
 use super::{
-    Dir, Journal, TIMEOUT, VirtualTime, Watchdog, await_start, members, outcome, test_builder,
+    Dir, Journal, TIMEOUT, VirtualTime, Watchdog, await_start, members, outcome, test_builder_on,
     test_config, time, timing, until,
 };
 
@@ -36,7 +36,7 @@ pub struct Hosts {
     /// The warnings and repair events, each with its host.
     reports: Arc<Mutex<Vec<(u64, String)>>>,
     stops: RefCell<Vec<Box<dyn FnOnce()>>>,
-    _watchdog: Watchdog,
+    _watchdog: Option<Watchdog>,
 }
 
 impl Hosts {
@@ -69,7 +69,7 @@ impl Hosts {
             hub,
             reports: Arc::default(),
             stops: RefCell::default(),
-            _watchdog: Watchdog::new(),
+            _watchdog: Watchdog::unless_virtual(),
         }
     }
 
@@ -110,15 +110,11 @@ impl Hosts {
                 reports.lock().unwrap().push((host, event.to_string()));
             }
         };
-        let builder = test_builder(id)
+        test_builder_on(host, id)
             .address(self.address(host))
             .data_dir(self.data(host))
             .timing(timing())
-            .observer(record);
-        match &self.hub {
-            Some(hub) => hub.attach(host, builder),
-            None => builder,
-        }
+            .observer(record)
     }
 
     /// Returns a builder for one of `count` initial members.

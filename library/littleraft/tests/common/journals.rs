@@ -14,14 +14,13 @@ use super::{
 
 /// What connects the replicas.
 pub trait Hub {
-    fn connect(&self, id: u64, builder: Builder<Journal>) -> Builder<Journal>;
-}
-
-impl Hub for VirtualTime {
-    fn connect(&self, id: u64, builder: Builder<Journal>) -> Builder<Journal> {
-        self.attach(id, builder)
+    /// Sets the transport, unless [`test_builder`] has already done so.
+    fn connect(&self, _id: u64, builder: Builder<Journal>) -> Builder<Journal> {
+        builder
     }
 }
+
+impl Hub for VirtualTime {}
 
 impl Hub for MemoryCluster {
     fn connect(&self, id: u64, builder: Builder<Journal>) -> Builder<Journal> {
@@ -34,7 +33,7 @@ pub struct Journals<H = VirtualTime> {
     pub replicas: Vec<Option<Replica<Journal>>>,
     pub hub: H,
     /// This field must be dropped last.
-    _watchdog: Watchdog,
+    _watchdog: Option<Watchdog>,
 }
 
 impl Journals {
@@ -77,7 +76,7 @@ impl<H: Hub> Journals<H> {
             disks: (0..count).map(|_| MemoryDisk::new()).collect(),
             replicas: (0..count).map(|_| None).collect(),
             hub,
-            _watchdog: Watchdog::new(),
+            _watchdog: Watchdog::unless_virtual(),
         }
     }
 

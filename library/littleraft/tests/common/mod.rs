@@ -43,10 +43,15 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// Returns a builder whose request timeout is long enough for several elections on a busy host. If
 /// this thread has a [`VirtualTime`], the replica runs on that.
 pub fn test_builder<M: RawStateMachine>(id: u64) -> Builder<M> {
+    test_builder_on(id, id)
+}
+
+/// Like [`test_builder`], for a replica whose id may differ from that of its simulated host.
+pub fn test_builder_on<M: RawStateMachine>(host: u64, id: u64) -> Builder<M> {
     omit_backtraces_of_injected_panics();
     let builder = Replica::builder(id).config(test_config(|_| {}));
     match VirtualTime::current() {
-        Some(cluster) => cluster.attach(id, builder),
+        Some(cluster) => cluster.attach(host, builder),
         None => builder,
     }
 }
@@ -200,6 +205,11 @@ impl Watchdog {
         });
         Self(Some(alive))
     }
+
+    /// Returns a watchdog, unless this thread has a [`VirtualTime`], which has its own.
+    pub fn unless_virtual() -> Option<Self> {
+        (!time::is_virtual()).then(Self::new)
+    }
 }
 
 /// Waits for the outcome. Panics after `TIMEOUT`.
@@ -280,8 +290,13 @@ impl Drop for Dir {
 
 /// Returns members with currently unused ports. The ports are below the ephemeral range, because an
 /// outgoing connection could otherwise take a port while its replica is down.
+///
+/// On virtual time, the addresses are fixed, because the simulated network opens no ports.
 pub fn members(count: u64) -> Vec<(u64, String)> {
     static SEARCHES: AtomicU32 = AtomicU32::new(0);
+    if time::is_virtual() {
+        return Vec::from_iter((1..=count).map(|id| (id, format!("127.0.0.1:{}", 7_000 + id))));
+    }
     let begin = std::process::id().wrapping_mul(37);
     let addresses = (0..4_000).map(|_| {
         let search = SEARCHES.fetch_add(1, Ordering::Relaxed);

@@ -106,7 +106,8 @@ fn block_on<F: Future>(future: F) -> F::Output {
     }))
 }
 
-fn is_virtual() -> bool {
+/// Returns whether this thread has a [`VirtualTime`].
+pub fn is_virtual() -> bool {
     RUNS.with_borrow(|runs| !runs.is_empty())
 }
 

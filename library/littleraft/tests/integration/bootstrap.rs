@@ -11,7 +11,7 @@ use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_rejection, commands, with_short_timeout,
     with_token,
 };
-use crate::common::{Journal, await_entry, outcome, stop, test_config, until};
+use crate::common::{Journal, await_entry, outcome, stop, test_config};
 
 #[test]
 fn bootstrap_waits_for_all_initial_members() {
@@ -104,20 +104,19 @@ fn rejected_replica_reports_peer_and_reason() {
     let [first, _second, _third] = hosts.three();
     let fourth = hosts.start(with_short_timeout(hosts.initial(4, 4)));
     await_rejection(&fourth, &JoinRejection::NotListed);
-    // The reason is briefly another one during an election.
-    until("the reason in the errors", || {
-        let proposed = outcome(fourth.propose("x".into())).unwrap_err();
-        match (proposed, outcome(fourth.read(|_| ())).unwrap_err()) {
-            (
-                ProposeError::Unavailable(Unavailable::Rejected(rejected)),
-                ReadError::Unavailable(Unavailable::Rejected(_)),
-            ) => rejected
-                .reason
-                .contains("start it with `join`")
-                .then_some(()),
-            _ => None,
-        }
-    });
+    let proposed = outcome(fourth.propose("x".into()));
+    let Err(ProposeError::Unavailable(Unavailable::Rejected(rejected))) = proposed else {
+        panic!("expected a rejection, got {proposed:?}");
+    };
+    assert!(
+        rejected.reason.contains("start it with `join`"),
+        "{rejected:?}"
+    );
+    let read = outcome(fourth.read(|_| ()));
+    assert!(
+        matches!(read, Err(ReadError::Unavailable(Unavailable::Rejected(_)))),
+        "{read:?}"
+    );
     assert_eq!(first.status().members.len(), 3);
 }
 

@@ -23,12 +23,12 @@ struct Three {
     other: Replica<Journal>,
     members: Vec<(u64, String)>,
     dir: Dir,
-    _watchdog: Watchdog,
+    _watchdog: Option<Watchdog>,
 }
 
 impl Three {
     fn new(name: &str) -> Self {
-        let (watchdog, dir, members) = (Watchdog::new(), Dir::new(name), members(4));
+        let (watchdog, dir, members) = (Watchdog::unless_virtual(), Dir::new(name), members(4));
         let three = &members[..3];
         let start = |id: u64| {
             let started = builder(id, three, &dir.0.join(id.to_string()));

@@ -10,7 +10,7 @@ use std::{fs, mem};
 use littleraft::config::Config;
 use littleraft::disk::MemoryDisk;
 use littleraft::error::{ReadError, StartError, StopReason, StorageError, Unavailable};
-use littleraft::membership::{MemberChange, ReplicaId};
+use littleraft::membership::MemberChange;
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
@@ -18,7 +18,7 @@ use littleraft::status::State;
 use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message};
 use littleraft::{Builder, Context, Replica};
 
-use crate::common::hosts::{SHORT_TIMEOUT, await_status, await_voters};
+use crate::common::hosts::{SHORT_TIMEOUT, await_status, await_voters, make_leader};
 use crate::common::{
     Dir, VirtualTime, Watchdog, await_entry, await_start, members, outcome, stop, test_builder,
     test_config, timing, until,
@@ -45,7 +45,6 @@ struct Probe {
     open_error: Mutex<Option<io::Error>>,
     has_no_digest: AtomicBool,
     fails_snapshots: AtomicBool,
-    has_failed_snapshot: AtomicBool,
     opened: AtomicU64,
     dropped: AtomicU64,
 }
@@ -136,7 +135,6 @@ impl RawStateMachine for Tally {
 
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         if self.probe.fails_snapshots.load(Ordering::SeqCst) {
-            self.probe.has_failed_snapshot.store(true, Ordering::SeqCst);
             return Err(corrupt());
         }
         Ok(self.count.to_le_bytes().to_vec())
@@ -192,7 +190,7 @@ struct Three {
     adjust: Adjust,
     dir: Dir,
     _time: Option<VirtualTime>,
-    _watchdog: Watchdog,
+    _watchdog: Option<Watchdog>,
 }
 
 impl Three {
@@ -217,7 +215,7 @@ impl Three {
             adjust,
             dir: Dir::new(name),
             _time: time,
-            _watchdog: Watchdog::new(),
+            _watchdog: Watchdog::unless_virtual(),
         };
         three.replicas = Vec::from([1, 2, 3].map(|id| three.start(id).expect("starts")));
         three.replicas.iter().for_each(await_entry);
@@ -687,24 +685,10 @@ fn leader_with_an_unreadable_state_transfers_leadership_and_is_repaired() {
     let mut three = Three::new("other-source");
     three.compact();
     three.probe.fails_snapshots.store(true, Ordering::SeqCst);
-    let probe = three.probe.clone();
-    let has_failed = || probe.has_failed_snapshot.load(Ordering::SeqCst);
-    // After an election, another replica sends the snapshot, and the attempt is repeated.
-    while !has_failed() {
-        until("the third replica leads", || {
-            for replica in &three.replicas {
-                let _ = outcome(replica.transfer_leadership(Some(ReplicaId(3))));
-            }
-            (three.third().status().state == State::Leader).then_some(())
-        });
-        stop([three.replicas[0].clone()]);
-        fs::remove_dir_all(three.dir.0.join("1")).unwrap();
-        three.replicas[0] = three.start(1).unwrap();
-        until("a snapshot", || {
-            let repair = three.replicas[0].status().repair;
-            (has_failed() || repair?.finished_at.is_some()).then_some(())
-        });
-    }
+    make_leader(three.third());
+    stop([three.replicas[0].clone()]);
+    fs::remove_dir_all(three.dir.0.join("1")).unwrap();
+    three.replicas[0] = three.start(1).unwrap();
     // A repair before the wiped member has caught up could never complete.
     assert_eq!(three.await_repair(), "bad checksum; page 7");
     assert_eq!(three.probe.opened.load(Ordering::SeqCst), 2);

@@ -259,17 +259,15 @@ fn replica_with_an_unreadable_log_serves_until_the_others_form_a_majority() {
 #[test]
 fn leader_with_an_unreadable_snapshot_is_repaired_after_its_follower() {
     let hosts = Hosts::new();
-    let [first, second, mut third] = hosts.three();
+    let [first, second, third] = hosts.three();
     compact(&first);
     hosts.corrupt_snapshots(1);
-    // After an election, another replica sends the snapshot, and the attempt is repeated.
-    while !hosts.has_reported(1, "found corruption in old data") {
-        make_leader(&first);
-        stop([third]);
-        hosts.delete_data(3);
-        third = restart(&hosts, 3);
-        await_healthy(&third);
-    }
+    make_leader(&first);
+    stop([third]);
+    hosts.delete_data(3);
+    let third = restart(&hosts, 3);
+    await_healthy(&third);
+    assert!(hosts.has_reported(1, "found corruption in old data"));
     let repair = await_status(&first, |status| status.repair.is_some()).repair;
     assert!(repair.unwrap().cause.contains("snapshot"));
     [&first, &second, &third]
