@@ -1,7 +1,7 @@
 //! Tests that the simulator detects buggy state machines and accepts correct ones.
 #![allow(missing_docs)]
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fmt::Debug;
 use std::io::{self, Read};
 use std::ops::RangeInclusive;
@@ -28,7 +28,6 @@ enum Bug {
 }
 
 /// A [`Histogram`] with one of these bugs.
-#[derive(PartialEq)]
 struct BuggyMachine(HashMap<u8, u64>, Bug);
 
 impl RawStateMachine for BuggyMachine {
@@ -62,14 +61,12 @@ impl RawStateMachine for BuggyMachine {
     }
 }
 
-fn simulate<M: RawStateMachine<Response: Debug> + PartialEq, C: Into<M::Command>>(
+fn simulate<M: RawStateMachine<Response: Debug>, C: Into<M::Command>>(
     make: impl Fn() -> M,
     workload: impl FnMut(&mut Chance<'_>) -> C,
     seeds: RangeInclusive<u64>,
 ) -> Result<Passed, Failed> {
-    Simulation::new(make, workload)
-        .comparing_states()
-        .run_all(seeds)
+    Simulation::new(make, workload).run_all(seeds)
 }
 
 fn bytes(chance: &mut Chance<'_>) -> Vec<u8> {
@@ -277,41 +274,4 @@ fn missing_sync_in_durable_state_machine_is_detected() {
     };
     run(false, 1..=200).expect_err("simulation should fail");
     run(true, 1..=20).expect("simulation should pass");
-}
-
-/// A queue, which receives the jobs of a command in the order of a `HashSet` if it has the bug.
-#[derive(Default, PartialEq, serde::Serialize, serde::Deserialize)]
-struct Queue {
-    jobs: Vec<u64>,
-    seen: HashSet<u64>,
-    has_bug: bool,
-}
-
-impl littleraft::StateMachine for Queue {
-    type Command = Vec<u64>;
-    type Response = ();
-
-    fn apply(&mut self, jobs: Vec<u64>, _: &Context) {
-        self.seen.extend(&jobs);
-        self.jobs = if self.has_bug {
-            self.seen.iter().copied().collect()
-        } else {
-            jobs
-        };
-    }
-}
-
-#[test]
-fn typed_states_are_compared_without_a_digest() {
-    let jobs = |chance: &mut Chance<'_>| vec![chance.below(50), chance.below(50)];
-    let run = |has_bug| {
-        let queue = || Queue {
-            has_bug,
-            ..Queue::default()
-        };
-        simulate(queue, jobs, 1..=3)
-    };
-    run(false).expect("the order of a set should not matter");
-    let failed = run(true).expect_err("the queues should differ");
-    assert!(failed.what.contains("their states differ"), "{failed}");
 }

@@ -83,6 +83,11 @@ impl Hosts {
         }
     }
 
+    #[track_caller]
+    pub(super) fn assert_exists(&self, id: u64) {
+        drop(self.get(id));
+    }
+
     /// Returns the status of a host's replica, unless the host has crashed.
     pub(super) fn status(&self, id: u64) -> Option<Status> {
         let status = self.get(id).running.as_ref()?.1.clone();

@@ -125,15 +125,6 @@ impl<M: RawStateMachine> TestCluster<M> {
         self.hosts.shared.lock().trace
     }
 
-    /// Returns the same cluster, for the replicas that run the state machine `N`.
-    pub fn view<N>(&self) -> TestCluster<N> {
-        TestCluster {
-            hosts: self.hosts.clone(),
-            has_random_faults: self.has_random_faults.clone(),
-            machine: PhantomData,
-        }
-    }
-
     /// Sleeps for a tick, or forever if the run is over, so that a leftover task from
     /// `tokio::spawn` does not slow down the next run.
     async fn tick(&self) {
@@ -243,7 +234,7 @@ impl<M: RawStateMachine> TestCluster<M> {
     /// Drops all messages between a host and the other existing hosts. Its replica still accepts
     /// requests.
     pub fn isolate(&self, id: u64) {
-        drop(self.hosts.get(id));
+        self.hosts.assert_exists(id);
         let others = self.ids().into_iter();
         self.hosts.shared.lock().network.separate(id, others);
         self.record(format!("{id} is isolated"));
@@ -251,16 +242,15 @@ impl<M: RawStateMachine> TestCluster<M> {
 
     /// Drops all messages from one host to another. The opposite direction is unaffected.
     pub fn cut(&self, from: u64, to: u64) {
-        [from, to]
-            .into_iter()
-            .for_each(|id| drop(self.hosts.get(id)));
+        self.hosts.assert_exists(from);
+        self.hosts.assert_exists(to);
         self.hosts.shared.lock().network.cut.insert((from, to));
         self.record(format!("the link from {from} to {to} is cut"));
     }
 
     /// Delays each message from or to a host, in addition to the usual one or two milliseconds.
     pub fn delay(&self, id: u64, delay: Duration) {
-        drop(self.hosts.get(id));
+        self.hosts.assert_exists(id);
         self.hosts.shared.lock().delays.insert(id, delay);
         self.record(format!("the messages of {id} are delayed by {delay:?}"));
     }
@@ -310,12 +300,19 @@ impl<M: RawStateMachine> TestCluster<M> {
     }
 }
 
-impl<M> Clone for TestCluster<M> {
-    fn clone(&self) -> Self {
-        Self {
+impl<M> TestCluster<M> {
+    /// Returns the same cluster, for the replicas that run the state machine `N`.
+    pub fn view<N>(&self) -> TestCluster<N> {
+        TestCluster {
             hosts: self.hosts.clone(),
             has_random_faults: self.has_random_faults.clone(),
             machine: PhantomData,
         }
+    }
+}
+
+impl<M> Clone for TestCluster<M> {
+    fn clone(&self) -> Self {
+        self.view()
     }
 }

@@ -141,21 +141,10 @@ pub(crate) fn check_final_state(world: &mut World<'_, impl Simulated>) -> Result
     Ok(())
 }
 
-/// Checks that all members have the same state.
+/// Checks that all members have the same digest.
 fn check_digests(world: &World<'_, impl Simulated>) {
-    let machines = Vec::from_iter(world.members_running().filter_map(Running::machine));
-    let states = Vec::from_iter(machines.iter().map(|machine| machine.lock()));
-    if world
-        .application
-        .is_same
-        .is_some_and(|is_same| states.iter().any(|state| !is_same(&states[0], state)))
-    {
-        let text = "all members applied the same entries, but their states differ, so the state \
-                    machine is not deterministic or its snapshots are incomplete";
-        world.violate("state machine safety", text.into());
-    }
-    drop(states);
-    let digests = Vec::from_iter(machines.iter().filter_map(|machine| machine.digest()));
+    let machines = world.members_running().filter_map(Running::machine);
+    let digests = Vec::from_iter(machines.filter_map(|machine| machine.digest()));
     if digests.iter().any(|digest| *digest != digests[0]) {
         let text =
             format!("all members applied the same entries, but their digests differ: {digests:x?}");

@@ -39,7 +39,6 @@ pub struct Simulation<'a, M> {
     make: Box<dyn Fn(&SimDisk) -> io::Result<M> + 'a>,
     workload: Box<dyn FnMut(&mut Random) -> Vec<u8> + 'a>,
     leader_tasks: Option<TaskFactory<M>>,
-    is_same: Option<fn(&M, &M) -> bool>,
 }
 
 impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
@@ -66,18 +65,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
                 let encoded = (M::COMMAND_ENCODING.encode)(&workload(&mut Chance(random)).into());
                 encoded.expect("command should be encodable").into()
             }),
-            is_same: None,
             leader_tasks: None,
         }
-    }
-
-    /// Compares the replicas' states with `==` at the end of each run.
-    pub fn comparing_states(mut self) -> Self
-    where
-        M: PartialEq,
-    {
-        self.is_same = Some(M::eq);
-        self
     }
 
     /// Adds background tasks, which `find` creates from each leader's state machine. A run fails if
@@ -120,7 +109,6 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
             .application
             .leader_tasks
             .clone_from(&self.leader_tasks);
-        world.application.is_same = self.is_same;
         let replicas = world.initial_members.len() as u64;
         let ended = catch_unwind(AssertUnwindSafe(|| {
             let fault_nanos = self.options.fault_ms * MILLI;

@@ -55,8 +55,6 @@ pub(crate) struct Application<'a, M> {
     pub(crate) workload: &'a mut dyn FnMut(&mut Random) -> Vec<u8>,
     /// Creates the leaders' background tasks, if there are any.
     pub(crate) leader_tasks: Option<TaskFactory<M>>,
-    /// Compares two states, if they can be compared.
-    pub(crate) is_same: Option<fn(&M, &M) -> bool>,
 }
 
 pub(crate) struct World<'a, M: Simulated> {
@@ -130,7 +128,6 @@ impl<'a, M: Simulated> World<'a, M> {
                 make,
                 workload,
                 leader_tasks: None,
-                is_same: None,
             },
             hosts: BTreeMap::new(),
             initial_members,
