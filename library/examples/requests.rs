@@ -1,4 +1,4 @@
-//! Timeouts, exactly-once retries, and the three kinds of read.
+//! Timeouts, exactly-once retries, the three kinds of read, and waiting for a change.
 mod common;
 
 use std::error::Error;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::Counter;
 use littleraft::Replica;
-use littleraft::error::ProposeError;
+use littleraft::error::{ProposeError, ReadError};
 use littleraft::request::ProposeOptions;
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -21,7 +21,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     let replicas = [start(1)?, start(2)?, start(3)?];
     pipeline(&replicas[0])?;
     retry(&replicas)?;
-    read(&replicas)
+    read(&replicas)?;
+
+    let total = replicas[0].propose(1).wait()?;
+    let proposal = replicas[0].propose(1);
+    follow(&replicas[1], total + 1)?;
+    proposal.wait()?;
+    Ok(())
 }
 
 fn pipeline(replica: &Replica<Counter>) -> Result<(), ProposeError> {
@@ -56,5 +62,16 @@ fn read(replicas: &[Replica<Counter>]) -> Result<(), Box<dyn Error>> {
 
     let stale = replicas[2].read_stale(|counter| counter.0).wait()?;
     println!("total at index {}: {}", stale.applied, stale.value);
+    Ok(())
+}
+
+/// Prints the total whenever it changes, until it reaches `target`.
+fn follow(replica: &Replica<Counter>, target: u64) -> Result<(), ReadError> {
+    let mut seen = replica.read(|counter| counter.0).wait()?;
+    while seen < target {
+        let changed = replica.read_when(move |counter| (counter.0 > seen).then_some(counter.0));
+        seen = changed.wait()?;
+        println!("total: {seen}");
+    }
     Ok(())
 }

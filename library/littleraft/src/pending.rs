@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::fmt;
 use std::future::{Future, poll_fn};
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, RefUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -21,12 +21,16 @@ use crate::host::process::VirtualTimeGuard;
 /// [`wait`](Self::wait).
 ///
 /// The operation runs whether or not the `Pending` is polled, and dropping the `Pending` does not
-/// cancel the operation, except for a read that has not run yet. A `Pending` always resolves, even
-/// if the replica stops or panics.
+/// cancel the operation, except for a read that has not completed. A `Pending` resolves even if the
+/// replica stops or panics.
 #[must_use = "dropping this discards the result, and cancels only a read"]
 pub struct Pending<T, E> {
     slot: Arc<Slot<Result<T, E>>>,
+    pub(crate) owned: Option<Owned>,
 }
+
+/// The resources of a request that are released as soon as its [`Pending`] is dropped.
+pub(crate) type Owned = Arc<dyn Send + Sync + RefUnwindSafe>;
 
 impl<T, E> Pending<T, E> {
     /// Blocks the current thread until the operation completes. In async code, use `.await`.
@@ -94,7 +98,7 @@ impl<T, E> Pending<T, E> {
     pub(crate) fn failed(error: E) -> Self {
         let slot = Arc::new(Slot::new());
         slot.end(|_| Err(error));
-        Self { slot }
+        Self { slot, owned: None }
     }
 }
 
@@ -155,7 +159,10 @@ impl<T, E: RequestError> Responder<T, E> {
     /// Creates both halves of a request that holds `permit` for as long as the responder exists.
     pub(crate) fn with_permit(permit: Option<Permit>) -> (Self, Pending<T, E>) {
         let slot = Arc::new(Slot::new());
-        let pending = Pending { slot: slot.clone() };
+        let pending = Pending {
+            slot: slot.clone(),
+            owned: None,
+        };
         (Self { slot, permit }, pending)
     }
 

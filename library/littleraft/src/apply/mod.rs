@@ -5,6 +5,7 @@ pub(crate) mod backlog;
 mod snapshot_policy;
 mod sync_policy;
 pub(crate) mod waiter;
+pub(crate) mod watches;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use littleraft_wal::Reader;
 use self::snapshot_policy::SnapshotPolicy;
 use self::sync_policy::SyncPolicy;
 use self::waiter::Waiters;
+use self::watches::{Watch, add_watch};
 use crate::callback::catch_panic;
 use crate::channel::{Receiver, Sender};
 use crate::config::Config;
@@ -80,8 +82,8 @@ pub(crate) struct StateRead<M> {
     pub(crate) index: u64,
     /// The local request, unless the read answers a leader query.
     pub(crate) ticket: Option<Ticket>,
-    /// Receives the state machine and its applied index.
-    pub(crate) run: Box<dyn FnOnce(&M, u64) + Send>,
+    /// Receives the state machine and its applied index. Returns a watch to repeat the read.
+    pub(crate) run: Box<dyn FnOnce(&M, u64) -> Option<Watch<M>> + Send>,
 }
 
 pub(crate) struct Applier<M: RawStateMachine> {
@@ -94,6 +96,7 @@ pub(crate) struct Applier<M: RawStateMachine> {
     timeout: Duration,
     /// The callers of the batch that is being applied.
     waiters: Waiters<M::Response>,
+    pub(crate) watches: Vec<Watch<M>>,
     /// The index of the last snapshot that was installed since startup, or zero.
     installed: u64,
     checkpoints: Checkpoints,
@@ -131,6 +134,7 @@ impl<M: RawStateMachine> Applier<M> {
             read_budget: Duration::ZERO,
             timeout: config.timeout,
             waiters: Waiters::new(),
+            watches: Vec::new(),
             installed: 0,
             checkpoints,
             log: storage.wal.reader(),
@@ -265,6 +269,7 @@ impl<M: RawStateMachine> Applier<M> {
         }
 
         let free_bytes = self.report_progress(bytes);
+        self.check_watches();
         let count = self.applied() - previous;
         match &mut self.checkpoints {
             Checkpoints::Syncs(policy) => {
@@ -290,6 +295,7 @@ impl<M: RawStateMachine> Applier<M> {
             Checkpoints::Snapshots(policy) => policy.installed(base.position),
         }
         self.report_progress(0);
+        self.check_watches();
         Ok(())
     }
 
@@ -383,9 +389,15 @@ impl<M: RawStateMachine> Applier<M> {
             return ticket.reject(Unavailable::Busy);
         }
         let started_at = self.workers.host.coarse_uptime();
-        (read.run)(&self.state.machine, self.state.visible_index());
+        let watch = (read.run)(&self.state.machine, self.state.visible_index());
+        add_watch(&mut self.watches, watch);
         let elapsed = self.workers.host.coarse_uptime() - started_at;
         self.read_budget = self.read_budget.saturating_sub(elapsed);
+    }
+
+    fn check_watches(&mut self) {
+        self.watches
+            .retain(|watch| watch.check(&self.state.machine));
     }
 
     /// Reports the applied index to the Raft loop, and returns the free disk space.

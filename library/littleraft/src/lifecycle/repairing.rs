@@ -67,6 +67,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
     /// Lets the application close the state's files. Requests fail in the meantime, because its
     /// hook may wait for code that waits for a request.
     fn release_state_files(&mut self) {
+        self.env.requests.watches.clear();
         if let Some(hook) = &mut self.before_repair {
             self.env.requests.close(&self.env.status);
             hook();

@@ -165,13 +165,14 @@ impl<'a, M: RawStateMachine> Node<'a, M> {
         writes: Receiver<LogWork>,
     ) -> io::Result<()> {
         let queue = self.env.requests.take_apply_channel();
-        let applier = Applier::new(
+        let mut applier = Applier::new(
             state,
             &storage,
             &self.env.config,
             queue,
             self.workers.clone(),
         );
+        applier.watches.append(&mut self.env.requests.watches);
         let wal = storage.wal;
         let network = self.env.network.clone();
         let workers = self.workers.clone();

@@ -259,6 +259,47 @@ impl<M: RawStateMachine> Replica<M> {
             .local(|responder| ApplyWork::Read(state_read(0, responder, read)))
     }
 
+    /// Waits until the closure returns `Some` for the local state machine, and returns that value.
+    /// Like a [stale read](Self::read_stale), it does not require a leader and has no timeout.
+    ///
+    /// The closure runs on the current state, and again after each batch of entries and each
+    /// received snapshot. It may therefore skip intermediate states, or see the same state twice.
+    /// No commands are applied while it runs, so it must return quickly and must not wait for a
+    /// replica. It does not run while applying is [paused](Status::apply_error).
+    ///
+    /// Dropping the [`Pending`] cancels the wait and drops the closure, immediately unless the
+    /// closure is running.
+    ///
+    /// After a restart or a repair, the state may be older than in earlier reads, and a new replica
+    /// starts with the state that its factory has returned. To avoid both, complete one
+    /// [`read`](Self::read) first. To follow all changes, keep a version in the state, and wait for
+    /// a higher one in a loop.
+    ///
+    /// ```
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let replica = leader()?;
+    /// let seen = replica.read(|counter| counter.0).wait()?;
+    /// let changed = replica.read_when(move |counter| (counter.0 > seen).then_some(counter.0));
+    /// replica.propose(3).wait()?;
+    /// assert_eq!(changed.wait()?, seen + 3);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`Busy`](crate::error::Unavailable::Busy) if the replica is overloaded, or if 65,536
+    /// calls are already waiting. Other reads have their own limit. Returns
+    /// [`Stopped`](crate::error::Unavailable::Stopped) if the replica stops, and
+    /// [`Repairing`](crate::error::Unavailable::Repairing) if a repair drops the state machine. If
+    /// the closure panics, returns [`ReadError::Panicked`], but the replica continues.
+    pub fn read_when<T: Send + 'static>(
+        &self,
+        f: impl FnMut(&M) -> Option<T> + Send + 'static,
+    ) -> Pending<T, ReadError> {
+        self.handle.requests.watch(f)
+    }
+
     /// Sends a query to the leader's [`handle_query`](crate::StateMachine::handle_query) method,
     /// bypassing the log. Use it for data that only the leader has, and that may be lost in a
     /// failover.
@@ -366,7 +407,8 @@ impl<M: RawStateMachine> Replica<M> {
     /// Returns the first status that satisfies `condition`, starting with the current one.
     ///
     /// The condition runs on the replica's internal threads, so it must not block. To follow all
-    /// changes, wait for a higher [`revision`](Status::revision) in a loop.
+    /// changes, wait for a higher [`revision`](Status::revision) in a loop. To wait for a change of
+    /// the state machine, use [`read_when`](Self::read_when).
     ///
     /// ```
     /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -497,6 +539,7 @@ fn state_read<M, T: Send + 'static>(
                 let value = catch_unwind(AssertUnwindSafe(|| read(machine, applied)));
                 responder.send(value.map_err(|_| ReadError::Panicked));
             }
+            None
         }),
     }
 }

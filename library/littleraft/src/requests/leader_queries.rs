@@ -86,6 +86,7 @@ impl LeaderQueries {
                 let answer = contain_panic("handle_query", || machine.handle_query(&query));
                 reports.send(Report::Raft(Input::Answer(query, answer.ok())));
                 drop(permit);
+                None
             }),
         })
     }

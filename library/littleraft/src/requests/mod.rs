@@ -28,6 +28,7 @@ use littleraft_core::{EntryKind, Member, Raft};
 use self::deadlines::Deadlines;
 use self::proposals::Submission;
 use crate::apply::waiter::Waiter;
+use crate::apply::watches::{Watch, add_watch};
 use crate::apply::{ApplyWork, StateRead};
 use crate::channel::{Limit, Receiver, Sender, channel};
 use crate::config::Config;
@@ -74,6 +75,8 @@ pub(crate) struct RequestSender<M: RawStateMachine> {
     /// An operator must be able to act even if reads have piled up.
     procedure_limit: Arc<Limit>,
     local_limit: Arc<Limit>,
+    /// Watches have no timeout, so they must not use up the limit of other requests.
+    watch_limit: Arc<Limit>,
 }
 
 struct Senders<M: RawStateMachine> {
@@ -178,6 +181,31 @@ impl<M: RawStateMachine> RequestSender<M> {
         })
     }
 
+    /// Queues a stale read that is repeated until `find` returns a value.
+    pub(crate) fn watch<T: Send + 'static>(
+        &self,
+        find: impl FnMut(&M) -> Option<T> + Send + 'static,
+    ) -> Pending<T, ReadError> {
+        // The second permit bounds the queue, where a dropped watch remains until its turn.
+        let permits = self.watch_limit.acquire(0).zip(self.local_limit.acquire(0));
+        let Some((permit, queue_permit)) = permits else {
+            return Pending::failed(Unavailable::Busy.into());
+        };
+        let (responder, mut pending) = Responder::with_permit(Some(permit));
+        let ticket = Some(responder.ticket());
+        let (watch, owned) = Watch::new(responder, find);
+        pending.owned = Some(owned);
+        self.channels().apply.send(ApplyWork::Read(StateRead {
+            index: 0,
+            ticket,
+            run: Box::new(|machine, _| {
+                drop(queue_permit);
+                watch.check(machine).then_some(watch)
+            }),
+        }));
+        pending
+    }
+
     /// Queues a request that has no result.
     pub(crate) fn notify(&self, request: Request<M>) {
         self.channels().others.send((None, request));
@@ -189,6 +217,7 @@ impl<M: RawStateMachine> RequestSender<M> {
         self.read_limit.close();
         self.procedure_limit.close();
         self.local_limit.close();
+        self.watch_limit.close();
     }
 
     pub(crate) fn applier(&self) -> Sender<ApplyWork<M>> {
@@ -224,6 +253,8 @@ pub(crate) struct Requests<M: RawStateMachine> {
     /// The requests that have been [received](Self::receive), in order.
     pub(crate) commands: Vec<Submission<M::Response>>,
     pub(crate) others: Vec<(Option<Expiry>, Request<M>)>,
+    /// The watches of a joining replica, which the applier takes when it starts.
+    pub(crate) watches: Vec<Watch<M>>,
     custom_deadlines: Deadlines,
     default_deadlines: Deadlines,
     default_timeout: Duration,
@@ -241,10 +272,12 @@ impl<M: RawStateMachine> Requests<M> {
                 read_limit: Limit::standard(),
                 procedure_limit: Limit::standard(),
                 local_limit: Limit::standard(),
+                watch_limit: Limit::standard(),
             }),
             channels: Some(receivers),
             commands: Vec::new(),
             others: Vec::new(),
+            watches: Vec::new(),
             custom_deadlines: Deadlines::default(),
             default_deadlines: Deadlines::default(),
             default_timeout: config.timeout,
@@ -337,7 +370,9 @@ impl<M: RawStateMachine> Requests<M> {
             .and_then(|channels| channels.apply.as_mut());
         for work in queue.into_iter().flat_map(Receiver::take_all) {
             match (work, machine) {
-                (ApplyWork::Read(read), Some(machine)) => (read.run)(machine, 0),
+                (ApplyWork::Read(read), Some(machine)) => {
+                    add_watch(&mut self.watches, (read.run)(machine, 0))
+                }
                 (
                     ApplyWork::Read(StateRead {
                         ticket: Some(ticket),
@@ -373,6 +408,7 @@ impl<M: RawStateMachine> Requests<M> {
         self.channels = None;
         self.commands.clear();
         self.others.clear();
+        self.watches.clear();
         self.extension = 0;
         // A ticket owns an unclaimed result, which may keep the state's files open during a repair.
         self.custom_deadlines = Deadlines::default();

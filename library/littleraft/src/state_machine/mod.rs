@@ -155,7 +155,8 @@ pub trait StateMachine: Serialize + DeserializeOwned + Send + 'static {
     /// Replaces the state with one that was decoded from a snapshot, or with the cluster's initial
     /// state. Every replica calls it before its first command.
     ///
-    /// Override it to keep local fields that are marked `#[serde(skip)]`, such as channels.
+    /// Override it to keep local fields that are marked `#[serde(skip)]`, such as metrics. To
+    /// observe changes of the state, use [`Replica::read_when`](crate::Replica::read_when).
     fn restore(&mut self, snapshot: Self) {
         *self = snapshot;
     }

@@ -45,7 +45,10 @@ fn read<T: Send + 'static>(queue: &Queue, read: fn(&Store, u64) -> T) -> Pending
     queue.send(ApplyWork::Read(StateRead {
         index: 0,
         ticket: Some(responder.ticket()),
-        run: Box::new(move |store, applied| responder.send(Ok(read(store, applied)))),
+        run: Box::new(move |store, applied| {
+            responder.send(Ok(read(store, applied)));
+            None
+        }),
     }));
     pending
 }

@@ -14,7 +14,9 @@ use littleraft::{Builder, Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::log::is_compacted;
-use crate::common::{Dir, VirtualTime, outcome, stop, test_builder, test_config, timing, until};
+use crate::common::{
+    Dir, TIMEOUT, VirtualTime, outcome, stop, test_builder, test_config, time, timing, until,
+};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Operation {
@@ -159,6 +161,24 @@ fn commit_is_retried_on_a_full_disk() {
     host.fault.clear();
     assert_eq!(outcome(command), Ok(1));
     assert_eq!(host.disk.at().0, 1);
+    stop([replica]);
+}
+
+#[test]
+fn read_when_sees_no_uncommitted_state_during_a_pause() {
+    let _time = VirtualTime::start();
+    let (host, dir) = (Host::default(), Dir::new("retry-read-when"));
+    let replica = host.start_alone(&dir);
+    let wait = || replica.read_when(|machine| (machine.0.count > 0).then_some(machine.0.count));
+    let before = wait();
+    host.fault.set(Operation::Commit, ErrorKind::StorageFull);
+    let _command = replica.propose("write".into());
+    paused(&replica);
+    let during = wait();
+    time::sleep(TIMEOUT);
+    assert!(!before.is_ready() && !during.is_ready());
+    host.fault.clear();
+    assert_eq!([before, during].map(outcome), [Ok(1), Ok(1)]);
     stop([replica]);
 }
 

@@ -43,6 +43,7 @@ mod other_clusters;
 mod overload;
 mod poison;
 mod read_load;
+mod read_when;
 mod reads;
 mod recover;
 mod rejoin;
