@@ -6,7 +6,7 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
 use futures_channel::mpsc;
@@ -101,6 +101,10 @@ pub(crate) struct Limit {
     overhead: usize,
     used: AtomicUsize,
     is_closed: AtomicBool,
+    /// The numbers of requested permits, and of those that were returned with each outcome.
+    requested: AtomicU64,
+    succeeded: AtomicU64,
+    failed: AtomicU64,
 }
 
 impl Limit {
@@ -110,6 +114,9 @@ impl Limit {
             overhead,
             used: AtomicUsize::new(0),
             is_closed: AtomicBool::new(false),
+            requested: AtomicU64::new(0),
+            succeeded: AtomicU64::new(0),
+            failed: AtomicU64::new(0),
         })
     }
 
@@ -122,11 +129,25 @@ impl Limit {
     pub(crate) fn acquire(self: &Arc<Self>, bytes: usize) -> Option<Permit> {
         let bytes = bytes + self.overhead;
         let used = self.used.fetch_add(bytes, Ordering::Relaxed);
+        self.requested.fetch_add(1, Ordering::Relaxed);
         let permit = Permit {
             limit: self.clone(),
             bytes,
+            has_succeeded: false,
         };
         (used == 0 || used + bytes <= self.max_bytes).then_some(permit)
+    }
+
+    /// Returns the numbers of items so far. An item that found no room has failed.
+    pub(crate) fn counts(&self) -> RequestCounts {
+        let succeeded = self.succeeded.load(Ordering::Relaxed);
+        let failed = self.failed.load(Ordering::Relaxed);
+        let requested = self.requested.load(Ordering::Relaxed);
+        RequestCounts {
+            pending: requested.saturating_sub(succeeded + failed),
+            succeeded,
+            failed,
+        }
     }
 
     /// Records that no item will ever be processed again.
@@ -135,10 +156,23 @@ impl Limit {
     }
 }
 
+/// The numbers of requests of one kind that a replica has received since it was started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct RequestCounts {
+    /// The requests that are in progress.
+    pub pending: u64,
+    /// The requests that have succeeded.
+    pub succeeded: u64,
+    /// The requests that have failed, or whose outcome is unknown.
+    pub failed: u64,
+}
+
 /// A share of a [`Limit`], which is returned on drop.
 pub(crate) struct Permit {
     limit: Arc<Limit>,
     bytes: usize,
+    pub(crate) has_succeeded: bool,
 }
 
 impl Permit {
@@ -149,7 +183,14 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.limit.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        let limit = &self.limit;
+        limit.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        let count = if self.has_succeeded {
+            &limit.succeeded
+        } else {
+            &limit.failed
+        };
+        count.fetch_add(1, Ordering::Relaxed);
     }
 }
 

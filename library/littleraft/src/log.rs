@@ -180,6 +180,7 @@ impl LogWriter<'_> {
             Err(error) if !had_failed => tracing::warn!(%error, "cannot check the WAL files"),
             _ => {}
         }
+        self.workers.status.set_log_bytes(self.wal.reader().bytes());
         self.is_checkpoint_due.set(true);
         self.request_maintenance();
         // An empty append reports an earlier maintenance failure.

@@ -181,7 +181,9 @@ impl<T, E: RequestError> Responder<T, E> {
     /// Completes the request, unless it has timed out. No lock may be held during this call.
     pub(crate) fn send(mut self, result: Result<T, E>) {
         // The caller may need the permit for its next request.
-        self.permit = None;
+        if let Some(mut permit) = self.permit.take() {
+            permit.has_succeeded = result.is_ok() && !self.slot.has_ended();
+        }
         self.slot.end(|_| result);
     }
 }

@@ -3,5 +3,5 @@
 pub use crate::proposal::{Committed, ProposeOptions};
 pub use crate::session::{RequestId, Session};
 
-pub use crate::replica::StaleRead;
 pub use crate::replica::leadership::Leadership;
+pub use crate::replica::{StaleRead, WeakReplica};

@@ -53,6 +53,19 @@ impl Reader {
         self.shared.usable_bytes()
     }
 
+    /// Returns the size of the log in bytes, from its first entry to the end of its last batch.
+    pub fn bytes(&self) -> u64 {
+        let index = self.shared.index.read();
+        let index = index.unwrap_or_else(PoisonError::into_inner);
+        let Some(first) = index.log.runs.front().map(|run| run.span) else {
+            return 0;
+        };
+        let full = index.segments.range(first.segment..);
+        let full = full.take_while(|(number, _)| **number < index.synced.segment);
+        let end = full.map(|(_, segment)| segment.bytes).sum::<u64>() + index.synced.offset;
+        end.saturating_sub(first.offset)
+    }
+
     /// Returns the locations of the requested entries. A segment's file is not recycled while a
     /// reference to the segment exists.
     fn places(

@@ -151,15 +151,10 @@ impl<M: RawStateMachine> Builder<M> {
                 config: self.config,
             },
         };
-        Ok((
-            Replica::new(
-                &lifecycle.env,
-                max_command_bytes(max_message_bytes),
-                inbox,
-                rules,
-            ),
-            lifecycle,
-        ))
+        let max_command_bytes = max_command_bytes(max_message_bytes);
+        let replica = Replica::new(&lifecycle.env, max_command_bytes, inbox, rules);
+        self.replica.set(&replica);
+        Ok((replica, lifecycle))
     }
 
     /// Returns the paths and settings for repairs, which require all files to be on one disk.

@@ -3,7 +3,6 @@
 mod launch;
 
 use std::io;
-use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -15,7 +14,7 @@ use crate::error::StartError;
 use crate::host::process::VirtualProcess;
 use crate::join::{BootstrapCheck, Mode};
 use crate::membership::{MemberRules, bad_address, to_members};
-use crate::replica::Replica;
+use crate::replica::{Replica, WeakReplica};
 use crate::state_machine::raw::{DurableStateMachine, InMemory, Kind, RawStateMachine};
 use crate::state_machine::witness::Witness;
 use crate::status::event::Listener;
@@ -40,7 +39,7 @@ impl<M: RawStateMachine> Replica<M> {
 /// One of [`members`](Self::members), [`join`](Self::join) and [`idle`](Self::idle) is required.
 /// All other settings have defaults.
 #[must_use = "a builder does nothing until `start` is called"]
-pub struct Builder<M> {
+pub struct Builder<M: RawStateMachine> {
     id: ReplicaId,
     members: Vec<Member>,
     mode: Mode,
@@ -66,10 +65,10 @@ pub struct Builder<M> {
     listeners: Vec<Listener>,
     /// Set at startup.
     status: Arc<OnceLock<Weak<SharedStatus>>>,
-    machine: PhantomData<fn(&M)>,
+    replica: WeakReplica<M>,
 }
 
-littleraft_core::impl_debug!(Builder<M> { id, members, config });
+littleraft_core::impl_debug!(Builder<M: RawStateMachine> { id, members, config });
 
 impl<M: RawStateMachine> Builder<M> {
     fn new(id: ReplicaId) -> Self {
@@ -95,7 +94,7 @@ impl<M: RawStateMachine> Builder<M> {
             process: None,
             listeners: Vec::new(),
             status: Arc::default(),
-            machine: PhantomData,
+            replica: WeakReplica::new(),
         }
     }
 
@@ -342,6 +341,12 @@ impl<M: RawStateMachine> Builder<M> {
     pub fn status_reader(&self) -> impl Fn() -> Option<Status> + Send + Sync + use<M> {
         let status = Arc::clone(&self.status);
         move || Some(status.get()?.upgrade()?.get())
+    }
+
+    /// Returns a weak handle to the replica that this builder starts, for a server that must
+    /// respond while [`start`](Self::start) is still opening the data.
+    pub fn weak_replica(&self) -> WeakReplica<M> {
+        self.replica.clone()
     }
 
     /// Starts the replica with an in-memory state machine.

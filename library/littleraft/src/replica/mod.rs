@@ -5,7 +5,7 @@ pub(crate) mod leadership;
 mod members;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -25,8 +25,8 @@ use crate::requests::{Request, RequestSender};
 use crate::session::Session;
 use crate::session::table::SessionCommand;
 use crate::state_machine::raw::{InMemory, RawStateMachine};
-use crate::status::Status;
 use crate::status::shared::SharedStatus;
+use crate::status::{RequestCounts, Status};
 use crate::transport::Inbox;
 
 /// The size limit of a leader query. Queries are sent on the same path as heartbeats, so a large
@@ -46,6 +46,12 @@ const NO_SESSIONS: &str = "sessions require the state machine to define `RESPONS
 /// leadership.
 pub struct Replica<M: RawStateMachine> {
     handle: Arc<Handle<M>>,
+}
+
+/// A handle that does not keep its replica running. `Builder::weak_replica` returns it.
+pub struct WeakReplica<M: RawStateMachine> {
+    /// Set at startup.
+    handle: Arc<OnceLock<Weak<Handle<M>>>>,
 }
 
 /// The result of a stale read, with information about its freshness.
@@ -404,6 +410,12 @@ impl<M: RawStateMachine> Replica<M> {
         self.handle.status.get()
     }
 
+    /// Returns the numbers of commands that have been proposed on this replica, for metrics. A
+    /// command that is invalid or too large is not counted.
+    pub fn proposal_counts(&self) -> RequestCounts {
+        self.handle.requests.command_limit.counts()
+    }
+
     /// Returns the first status that satisfies `condition`, starting with the current one.
     ///
     /// The condition runs on the replica's internal threads, so it must not block. To follow all
@@ -517,6 +529,25 @@ impl<M: RawStateMachine> Replica<M> {
     }
 }
 
+impl<M: RawStateMachine> WeakReplica<M> {
+    pub(crate) fn new() -> Self {
+        Self {
+            handle: Arc::default(),
+        }
+    }
+
+    pub(crate) fn set(&self, replica: &Replica<M>) {
+        self.handle.get_or_init(|| Arc::downgrade(&replica.handle));
+    }
+
+    /// Returns the replica, which is available as soon as it begins to open its data. Returns
+    /// `None` before that, and once the last [`Replica`] has been dropped.
+    pub fn upgrade(&self) -> Option<Replica<M>> {
+        let handle = self.handle.get()?.upgrade()?;
+        Some(Replica { handle })
+    }
+}
+
 /// Encodes a command and checks that it decodes, because a committed command that no replica can
 /// decode would block the whole cluster.
 fn encode<M: RawStateMachine>(command: &M::Command) -> io::Result<Bytes> {
@@ -551,6 +582,16 @@ impl<M: RawStateMachine> Clone for Replica<M> {
         }
     }
 }
+
+impl<M: RawStateMachine> Clone for WeakReplica<M> {
+    fn clone(&self) -> Self {
+        Self {
+            handle: self.handle.clone(),
+        }
+    }
+}
+
+littleraft_core::impl_debug!(WeakReplica<M: RawStateMachine>);
 
 impl<M: RawStateMachine> fmt::Debug for Replica<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

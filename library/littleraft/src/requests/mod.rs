@@ -70,7 +70,7 @@ type Expiry = (Ticket, Option<Duration>);
 pub(crate) struct RequestSender<M: RawStateMachine> {
     /// A repair replaces the channels.
     channels: Mutex<Arc<Senders<M>>>,
-    command_limit: Arc<Limit>,
+    pub(crate) command_limit: Arc<Limit>,
     read_limit: Arc<Limit>,
     /// An operator must be able to act even if reads have piled up.
     procedure_limit: Arc<Limit>,

@@ -7,6 +7,7 @@ pub(crate) mod shared;
 mod types;
 
 pub use self::event::{Event, Repair};
+pub use crate::channel::RequestCounts;
 pub use crate::replicated::digests::DigestMismatch;
 pub use littleraft_core::{
     Campaign, IgnoreReason, RaftEvent, State, StepDown, TransferReason, VoteRejection,

@@ -160,6 +160,11 @@ impl SharedStatus {
         self.lock().status.applied = index;
     }
 
+    /// Publishes the size of the log.
+    pub(crate) fn set_log_bytes(&self, bytes: u64) {
+        self.lock().status.log_bytes = bytes;
+    }
+
     /// Publishes the results of the digest comparisons, and logs a new mismatch.
     pub(crate) fn set_digests(&self, last_match: u64, mismatch: Option<DigestMismatch>) {
         let mut inner = self.lock();

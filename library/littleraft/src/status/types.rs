@@ -37,6 +37,9 @@ pub struct Status {
     pub leader: Option<ReplicaId>,
     /// The index of the last entry in the log.
     pub last_index: u64,
+    /// The size of the log on disk, in bytes, without preallocated space. It is updated once per
+    /// second.
+    pub log_bytes: u64,
     /// The index of the last entry that this replica has synced to disk.
     pub durable: u64,
     /// The highest index that is known to be committed.
@@ -178,6 +181,7 @@ impl Status {
             term: 0,
             leader: None,
             last_index: 0,
+            log_bytes: 0,
             durable: 0,
             committed: 0,
             applied: 0,

@@ -37,6 +37,7 @@ mod member_file;
 mod members;
 mod memory;
 mod message_examples;
+mod monitoring;
 mod neighboring_versions;
 mod operations;
 mod other_clusters;

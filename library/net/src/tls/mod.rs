@@ -84,9 +84,24 @@ impl Tls {
     /// # Errors
     /// Returns an error that describes why one of them is unusable.
     pub fn check(&self) -> io::Result<()> {
-        (self.server)().map_err(unusable)?;
-        (self.client)().map_err(unusable)?;
-        Ok(())
+        self.server_config()?;
+        self.client_config().map(drop)
+    }
+
+    /// Loads the configuration for an outgoing connection.
+    ///
+    /// # Errors
+    /// Returns an error that describes why it is unusable.
+    pub fn client_config(&self) -> io::Result<ClientConfig> {
+        (self.client)().map_err(unusable)
+    }
+
+    /// Loads the configuration for an incoming connection.
+    ///
+    /// # Errors
+    /// Returns an error that describes why it is unusable.
+    pub fn server_config(&self) -> io::Result<ServerConfig> {
+        (self.server)().map_err(unusable)
     }
 
     /// Performs the client side of the TLS handshake with the peer at `address` (`host:port`).
@@ -102,7 +117,7 @@ impl Tls {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
         let name = name.map_err(|error| Reason::Tls(error.to_string()))?;
-        let config = (self.client)().map_err(unusable)?.into();
+        let config = self.client_config()?.into();
         let mut connection = ClientConnection::new(config, name).map_err(unusable)?;
         // No limit is needed, because `seal` always drains the buffer.
         connection.set_buffer_limit(None);
@@ -119,7 +134,7 @@ impl Tls {
         &self,
         mut stream: &'a Stream,
     ) -> Result<StreamOwned<ServerConnection, &'a Stream>, Failure> {
-        let mut config = (self.server)().map_err(unusable)?;
+        let mut config = self.server_config()?;
         // Connections are long-lived, so resuming sessions is not worth the tickets.
         config.send_tls13_tickets = 0;
         let mut connection = ServerConnection::new(config.into()).map_err(unusable)?;
