@@ -84,6 +84,11 @@ pub enum RecoverError {
         /// The directory.
         dir: PathBuf,
     },
+    /// The backup can only be restored with the stager of its state machine.
+    #[error(
+        "the state machine of this backup has a stager; restore it with the application's own binary"
+    )]
+    NeedsStager,
     /// Synced data in the directory is missing or corrupt.
     #[error("{0}")]
     Corrupt(String),

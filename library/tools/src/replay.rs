@@ -50,8 +50,7 @@ impl<M: RawStateMachine> Replay<M> {
 
     /// Returns the position after which the log of a restored cluster starts.
     pub(crate) fn restored_position(&self) -> LogId {
-        let last = self.position();
-        LogId::new(last.index + 1, last.term + 1)
+        restored_position(self.position())
     }
 
     fn at(machine: M, position: LogId, sessions: Sessions) -> io::Result<Self> {
@@ -105,6 +104,11 @@ impl<M: RawStateMachine> Replay<M> {
     pub fn machine(&self) -> &M {
         &self.state.machine
     }
+}
+
+/// Returns the position after which the log starts if a cluster is restored from a state at `last`.
+pub(crate) fn restored_position(last: LogId) -> LogId {
+    LogId::new(last.index + 1, last.term + 1)
 }
 
 /// Returns the library state of a restored cluster. The sessions belong to clients of the old

@@ -32,14 +32,14 @@ const BEGIN: LogId = LogId::new(1, 1);
 pub struct Restoration {
     replica: ReplicaId,
     members: Vec<Member>,
-    token: String,
+    pub(crate) token_hash: u64,
     state: String,
     first_command: Option<Bytes>,
     cluster_id: Option<u64>,
     /// The time of the restored state, in nanoseconds since the Unix epoch.
-    time: u64,
+    pub(crate) time: u64,
     /// The position after which the log begins.
-    begin: LogId,
+    pub(crate) begin: LogId,
 }
 
 impl Restoration {
@@ -56,7 +56,7 @@ impl Restoration {
             members: members
                 .map(|(id, address)| Member::voter(id, address))
                 .collect(),
-            token: String::new(),
+            token_hash: token_hash(""),
             state: state.to_string(),
             first_command: None,
             cluster_id: None,
@@ -68,7 +68,7 @@ impl Restoration {
     /// Sets the [token](littleraft::config::Config::token) that the replica will be
     /// started with. To restore the same backup with the same members again, use a different token.
     pub fn cluster_token(mut self, token: impl Into<String>) -> Self {
-        self.token = token.into();
+        self.token_hash = token_hash(&token.into());
         self
     }
 
@@ -106,7 +106,7 @@ impl Restoration {
 
     /// Returns a hash of the token and the members.
     pub fn members_hash(&self) -> u64 {
-        settings_hash(token_hash(&self.token), &self.members)
+        settings_hash(self.token_hash, &self.members)
     }
 
     /// Returns the position and library state that the state machine must store before its replica
@@ -125,7 +125,7 @@ impl Restoration {
             position: self.begin,
             membership: Membership {
                 cluster: self.cluster(),
-                token_hash: token_hash(&self.token),
+                token_hash: self.token_hash,
                 settings_hash: self.settings_hash(),
                 ..Membership::initial(self.members.iter().cloned())
             },
@@ -140,7 +140,7 @@ impl Restoration {
     /// Returns a hash of everything that must be equal on all restored members.
     fn settings_hash(&self) -> u64 {
         let Self {
-            token,
+            token_hash: token,
             state,
             begin,
             cluster_id,
@@ -249,24 +249,33 @@ impl<M: RawStateMachine> Replay<M> {
         restoration: &Restoration,
         new: &M,
     ) -> Result<u64, RecoverError> {
-        let restoration = &restoration.clone().after(self);
-        let mut snapshot = FullSnapshot {
-            sessions: restoration.sessions().to_bytes(),
-            view: self.machine().snapshot().map_err(StorageError::fatal)?,
-        };
-        let env = &RecoveryEnv::here();
-        let mut storage = make(env, dir.as_ref(), restoration)?;
-        let base = restoration.base();
-        if let Some(stager) = M::Kind::stager(new) {
-            let mut placeholder =
-                stage_view(&*stager, base.position, snapshot).map_err(StorageError::fatal)?;
-            storage.files.save(&base, &mut placeholder)?;
-        } else {
-            storage.files.save(&base, &mut snapshot)?;
-        }
-        storage.append(&restoration.beginning())?;
-        Ok(restoration.cluster())
+        let restoration = restoration.clone().after(self);
+        let view = self.machine().snapshot().map_err(StorageError::fatal)?;
+        let stager = M::Kind::stager(new);
+        restore_view(dir.as_ref(), &restoration, view, stager.as_deref())
     }
+}
+
+/// Creates a data directory whose snapshot is `view`, and returns the new cluster id.
+pub(crate) fn restore_view(
+    dir: &Path,
+    restoration: &Restoration,
+    view: impl Snapshot,
+    stager: Option<&dyn Stager>,
+) -> Result<u64, RecoverError> {
+    let sessions = restoration.sessions().to_bytes();
+    let mut snapshot = FullSnapshot { sessions, view };
+    let mut storage = make(&RecoveryEnv::here(), dir, restoration)?;
+    let base = restoration.base();
+    if let Some(stager) = stager {
+        let mut placeholder =
+            stage_view(stager, base.position, snapshot).map_err(StorageError::fatal)?;
+        storage.files.save(&base, &mut placeholder)?;
+    } else {
+        storage.files.save(&base, &mut snapshot)?;
+    }
+    storage.append(&restoration.beginning())?;
+    Ok(restoration.cluster())
 }
 
 /// Streams a view to a stager, and returns the placeholder to save instead.

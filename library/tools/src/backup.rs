@@ -1,0 +1,174 @@
+//! Backups of any state machine, in its own snapshot format.
+//!
+//! A backup is a header followed by an [exported snapshot](littleraft::raw::ExportedSnapshot). Each
+//! of the two ends in a CRC-32C.
+
+use std::io::{self, Read, Write};
+use std::path::Path;
+
+use littleraft::Replica;
+use littleraft::error::ReadError;
+use littleraft::internal::read_with;
+use littleraft::raw::{ExportedSnapshot, Kind, RawStateMachine, Snapshot, Stager};
+use littleraft_core::{LogId, ReplicaId};
+
+use crate::error::RecoverError;
+use crate::replay::restored_position;
+use crate::restore::{Restoration, restore_view};
+
+/// The start of the header. It is followed by five numbers in little-endian order.
+const MAGIC: &[u8] = b"Little Raft backup, format 1\n";
+
+/// Returns a backup of `replica`, which includes every command that was acknowledged before this
+/// call. Write it on a thread that may block.
+///
+/// # Errors
+/// Fails in the same cases as [`Replica::read`], if the state machine cannot take a snapshot, or if
+/// the replica is a witness.
+pub async fn take_backup<M: RawStateMachine>(
+    replica: &Replica<M>,
+) -> Result<impl Snapshot + use<M>, ReadError> {
+    if M::Kind::IS_WITNESS {
+        let text = "a witness has no state; take the backup from a full replica";
+        return Err(ReadError::Invalid(text.into()));
+    }
+    let has_stager = replica.read(|machine| M::Kind::stager(machine).is_some());
+    let has_stager = has_stager.await?;
+    let snapshot = replica.export_snapshot().await?;
+    let membership = replica.status().membership();
+    let header = Header {
+        cluster: membership.cluster,
+        token_hash: membership.token_hash,
+        position: snapshot.position,
+        has_stager,
+    };
+    Ok(NewBackup { header, snapshot })
+}
+
+struct NewBackup<V> {
+    header: Header,
+    snapshot: ExportedSnapshot<V>,
+}
+
+impl<V: Snapshot> Snapshot for NewBackup<V> {
+    fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
+        out.write_all(&self.header.encode())?;
+        self.snapshot.write_to(out)
+    }
+}
+
+/// The description of an intact backup.
+#[derive(Clone, Copy, Debug)]
+pub struct Backup {
+    header: Header,
+    /// The time of the state, in nanoseconds since the Unix epoch.
+    time: u64,
+}
+
+impl Backup {
+    /// Reads a whole backup, and verifies its checksums.
+    ///
+    /// # Errors
+    /// Fails if the input is unreadable, truncated or corrupt, or is not a backup.
+    pub fn verify(mut input: impl Read + Send + 'static) -> io::Result<Self> {
+        let header = Header::read(&mut input)?;
+        let (sessions, ()) = read_with(input, |_| Ok(()))?;
+        let time = sessions.time();
+        Ok(Self { header, time })
+    }
+
+    /// Returns the id of the cluster from which the backup was taken.
+    pub fn cluster(&self) -> u64 {
+        self.header.cluster
+    }
+
+    /// Returns the position of the last entry that the backup includes.
+    pub fn position(&self) -> LogId {
+        self.header.position
+    }
+
+    /// Returns the options for restoring member `replica` of a new cluster of `members`. The token
+    /// defaults to that of the original cluster.
+    pub fn restoration(
+        &self,
+        replica: impl Into<ReplicaId>,
+        members: impl IntoIterator<Item = (impl Into<ReplicaId>, impl Into<String>)>,
+    ) -> Restoration {
+        let mut restoration = Restoration::new(replica, members, self.cluster());
+        restoration.token_hash = self.header.token_hash;
+        restoration.begin = restored_position(self.position());
+        restoration.time = self.time;
+        restoration
+    }
+
+    /// Like [`restore_cluster`](crate::restore::restore_cluster), but bootstraps the cluster from
+    /// this backup, which `input` must read again. `restoration` must come from
+    /// [`restoration`](Self::restoration).
+    ///
+    /// The replica passes the state to its state machine at startup. Only a state machine with a
+    /// [stager](littleraft::raw::DurableStateMachine::stager) must receive it now.
+    ///
+    /// # Errors
+    /// Also fails if `input` is not this backup, or if a required `stager` is missing.
+    pub fn restore_cluster(
+        &self,
+        mut input: impl Read + Send + 'static,
+        dir: &Path,
+        restoration: &Restoration,
+        stager: Option<&dyn Stager>,
+    ) -> Result<u64, RecoverError> {
+        if self.header.has_stager && stager.is_none() {
+            return Err(RecoverError::NeedsStager);
+        }
+        if Header::read(&mut input).ok() != Some(self.header) {
+            return Err(RecoverError::Corrupt("the backup has changed".into()));
+        }
+        restore_view(dir, restoration, StateOf(Some(input)), stager)
+    }
+}
+
+/// The state machine's part of an exported snapshot. It can be written only once.
+struct StateOf<R>(Option<R>);
+
+impl<R: Read + Send + 'static> Snapshot for StateOf<R> {
+    fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
+        let input = self.0.take().expect("state should be written only once");
+        read_with(input, |state| io::copy(state, out)).map(drop)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct Header {
+    cluster: u64,
+    token_hash: u64,
+    position: LogId,
+    has_stager: bool,
+}
+
+impl Header {
+    fn encode(&self) -> Vec<u8> {
+        let LogId { index, term } = self.position;
+        let flag = self.has_stager.into();
+        let numbers = [self.cluster, self.token_hash, index, term, flag].map(u64::to_le_bytes);
+        let bytes = [MAGIC, numbers.as_flattened()].concat();
+        [&bytes[..], &crc32c::crc32c(&bytes).to_le_bytes()].concat()
+    }
+
+    fn read(input: &mut impl Read) -> io::Result<Self> {
+        let mut bytes = [0; MAGIC.len() + 5 * 8 + 4];
+        let length = io::copy(&mut input.take(bytes.len() as u64), &mut &mut bytes[..])?;
+        let (numbers, _) = bytes[MAGIC.len()..].as_chunks();
+        let number = |index: usize| u64::from_le_bytes(numbers[index]);
+        let header = Self {
+            cluster: number(0),
+            token_hash: number(1),
+            position: LogId::new(number(2), number(3)),
+            has_stager: number(4) != 0,
+        };
+        let text = "the file is not a backup, or its header is corrupt or has another format";
+        let is_intact = header.encode() == bytes[..length as usize];
+        is_intact
+            .then_some(header)
+            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, text))
+    }
+}
