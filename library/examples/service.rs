@@ -10,13 +10,14 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use littleraft::request::Leadership;
 use littleraft::{Context, Replica, StateMachine};
-use littleraft_dashboard::Dashboard;
+use littleraft_admin::{Admin, read_tokens, shutdown_signal};
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Registry {
+    version: u64,
     services: BTreeMap<String, SocketAddr>,
     deadlines: BTreeMap<String, SystemTime>,
 }
@@ -37,12 +38,14 @@ impl StateMachine for Registry {
     }
 
     fn on_timer(&mut self, context: &Context) {
+        self.version += 1;
         let deadlines = &mut self.deadlines;
         deadlines.retain(|_, deadline| *deadline > context.time);
         self.services.retain(|name, _| deadlines.contains_key(name));
     }
 
     fn apply(&mut self, command: Command, context: &Context) -> bool {
+        self.version += 1;
         match command {
             Command::Register { name, address } => {
                 let deadline = context.time + Duration::from_secs(60);
@@ -73,6 +76,18 @@ async fn lookup(
 ) -> HttpResult<Option<SocketAddr>> {
     let address = replica.read(move |registry| registry.services.get(&name).copied());
     address.await.map(Json).map_err(unavailable)
+}
+
+async fn watch(
+    State(replica): State<Replica<Registry>>,
+    Path(seen): Path<u64>,
+) -> HttpResult<(u64, BTreeMap<String, SocketAddr>)> {
+    let changed = replica.read_when(move |registry| (registry.version > seen).then_some(()));
+    if let Ok(result) = timeout(Duration::from_secs(10), changed).await {
+        result.map_err(unavailable)?;
+    }
+    let current = replica.read(|registry| (registry.version, registry.services.clone()));
+    current.await.map(Json).map_err(unavailable)
 }
 
 fn unavailable(error: impl Error) -> (StatusCode, String) {
@@ -113,28 +128,33 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut args = std::env::args().skip(1);
     let id: u64 = args.next().ok_or("missing replica id")?.parse()?;
 
-    let raft_address = |id: u64| format!("127.0.0.1:{}", 7000 + id);
-    let builder = Replica::builder(id).data_dir(format!("data-{id}"));
+    let setting = |name, default: &str| std::env::var(name).unwrap_or(default.into());
+    let local = |port: u64| format!("127.0.0.1:{}", port + id);
+    let members = setting("MEMBERS", "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003");
+    let address = setting("RAFT_ADDRESS", &local(7000));
+    let builder = Replica::builder(id)
+        .data_dir(setting("DATA_DIR", &format!("data-{id}")))
+        .listen(setting("RAFT_LISTEN", &address));
     let builder = match args.next() {
-        Some(member) => builder.join([member]).address(raft_address(id)),
-        None => builder.members([1, 2, 3].map(|id| (id, raft_address(id)))),
+        Some(addresses) => builder.join(addresses.split(',')).address(address),
+        None => builder.members((1..).zip(members.split(','))),
     };
-    let dashboard = Dashboard::new().peers((9001..=9003).map(|n| format!("http://127.0.0.1:{n}")));
-    let builder = dashboard.serve(builder, format!("127.0.0.1:{}", 9000 + id))?;
+    let admin = Admin::new().tokens(read_tokens(setting("TOKEN_FILE", "admin-token"))?);
+    let builder = admin.serve(builder, setting("ADMIN_LISTEN", &local(9000)))?;
     let replica = builder.start(Registry::default)?;
     tokio::spawn(monitor(replica.clone()));
 
     let routes = Router::new()
         .route("/", post(execute))
         .route("/{name}", get(lookup))
+        .route("/watch/{seen}", get(watch))
         .with_state(replica.clone());
-    let listener = TcpListener::bind(format!("127.0.0.1:{}", 8000 + id)).await?;
+    let listener = TcpListener::bind(setting("HTTP_LISTEN", &local(8000))).await?;
     println!("replica {id} serves http://{}", listener.local_addr()?);
-    tokio::select! {
-        result = axum::serve(listener, routes) => result?,
-        result = tokio::signal::ctrl_c() => result?,
-        _ = replica.status_when(|status| status.stopped.is_some()) => {}
-    }
-    // Transfers leadership first, and returns the cause if the replica has failed.
+    let shutdown = shutdown_signal(replica.clone())?;
+    axum::serve(listener, routes)
+        .with_graceful_shutdown(shutdown)
+        .await?;
+    // Returns the cause if the replica has failed.
     Ok(replica.stop().await?)
 }

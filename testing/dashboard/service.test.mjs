@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -27,6 +27,7 @@ function start(id, cwd) {
 
 test('the dashboard merges all replicas, explains a failover and shows no user data', { timeout: 240_000 }, async t => {
   const dir = mkdtempSync(join(tmpdir(), 'little-raft-service-'));
+  writeFileSync(join(dir, 'admin-token'), 'a-token\n');
   const replicas = new Map(['1', '2', '3'].map(id => [id, start(id, dir)]));
   // Unlike `finally`, this also runs after a timeout, when a child would keep Node running.
   t.after(async () => {
@@ -35,10 +36,12 @@ test('the dashboard merges all replicas, explains a failover and shows no user d
   });
   await Promise.all([...replicas.values()].map(replica => replica.ready));
 
-  const page = await browser.newPage({ viewport: { width: 1400, height: 900 }, locale: 'en-US' });
+  assert.equal((await fetch('http://127.0.0.1:9001/dashboard')).status, 401);
+  const httpCredentials = { username: 'anyone', password: 'a-token' };
+  const page = await browser.newPage({ viewport: { width: 1400, height: 900 }, locale: 'en-US', httpCredentials });
   const errors = [];
   page.on('pageerror', error => errors.push(error));
-  await page.goto('http://127.0.0.1:9001');
+  await page.goto('http://127.0.0.1:9001/dashboard');
   await page.getByRole('heading', { name: 'Healthy:' }).waitFor();
   // A replica's log is shown only if its own dashboard has reported it.
   await page.locator('td.log .strip').nth(2).waitFor();
@@ -49,11 +52,11 @@ test('the dashboard merges all replicas, explains a failover and shows no user d
   while (!(await register()).ok);
 
   const leader = await page.locator('tr.leader th').innerText();
-  await page.goto(`http://127.0.0.1:${9001 + (leader % 3)}`);
+  await page.goto(`http://127.0.0.1:${9001 + (leader % 3)}/dashboard`);
   await page.getByRole('heading', { name: 'Healthy:' }).waitFor();
   await replicas.get(leader).kill();
   await page.getByRole('heading', { name: '1 of 3 is unreachable: writes continue' }).waitFor();
   await page.getByRole('region', { name: `Why the leader changed from replica ${leader} to` }).getByText('started an election').first().waitFor();
-  assert.doesNotMatch(await page.content(), /a-secret/);
+  assert.doesNotMatch(await page.content(), /a-secret|a-token/);
   assert.deepEqual(errors, []);
 });

@@ -65,7 +65,7 @@ pub fn bind(arg: Arg, prefixes: &[&str]) -> Arg {
     // Bind the variable even if it is unset, so that `--help` lists it.
     match set.or_else(|| names.next().filter(|name| env::var_os(name).is_none())) {
         Some(name) => arg.env(name),
-        None => arg,
+        None => arg.env(None),
     }
 }
 

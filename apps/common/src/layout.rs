@@ -47,12 +47,3 @@ pub(crate) fn record_format(data_dir: &Path, format: &str) -> io::Result<()> {
 pub(crate) fn cluster_token(format: &str, flag: Option<&str>) -> String {
     flag.map_or_else(|| format.into(), |token| format!("{format}/{token}"))
 }
-
-/// Parses one item of `--members`.
-pub fn member(text: &str) -> Result<(u64, String), String> {
-    let (id, address) = text.split_once('=').ok_or("expected ID=HOST:PORT")?;
-    let id = id
-        .parse()
-        .map_err(|_| format!("invalid replica ID {id:?}"))?;
-    Ok((id, address.to_owned()))
-}

@@ -5,7 +5,6 @@
 //! three-replica demo cluster. The server has etcd's equivalents of those.
 
 mod admin;
-mod announce;
 mod archive;
 mod demo;
 mod disconnect;
@@ -20,7 +19,6 @@ pub mod metrics;
 mod options;
 mod port;
 mod process;
-mod ready;
 pub mod recover;
 mod replay;
 pub mod reserve;
@@ -30,9 +28,7 @@ pub mod shutdown;
 pub mod socket;
 mod status;
 mod throttle;
-pub mod timing;
 pub mod tls;
-mod tokens;
 mod web;
 
 use std::error::Error;
@@ -41,8 +37,7 @@ use std::time::{Duration, SystemTime};
 
 use littleraft::request::ProposeOptions;
 
-pub use admin::{AdminClient, AdminCommand, AdminEndpoint, AdminError, Recoverable, Target};
-pub use announce::{announce_port, announced_address};
+pub use admin::{AdminCommand, Recoverable, connect};
 pub use archive::{ArchiveHandle, init_logging, raise_log_retention};
 pub use demo::DemoOptions;
 pub use disk::{DiskFull, DiskSpace, propose};
@@ -55,14 +50,12 @@ pub use metrics::{Metrics, Scrape};
 pub use options::{ReplicaOptions, Started};
 pub use port::{Connection, Port, bind};
 pub use process::Process;
-pub use ready::{NotReady, probe_readiness};
 pub use replay::{REPLAY, ReplayError, ReplayedState, Restorable};
 pub use restore::{RestoreMode, RestoreOptions};
 pub use restore_command::RestoreCommand;
 pub use status::StatusChanges;
 pub use throttle::LogThrottle;
 pub use tls::{Acceptor, Connector, Io, TlsError};
-pub use tokens::read_tokens;
 pub use web::WebOptions;
 
 /// The timeout for a proposal, after which its outcome is reported as unknown.

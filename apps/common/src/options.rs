@@ -8,14 +8,12 @@ use littleraft::config::Config;
 use littleraft::error::StartError;
 use littleraft::raw::{DurableStateMachine, RawStateMachine};
 use littleraft::{Builder, Replica};
-use littleraft_archive::Staging;
+use littleraft_admin::cli::{Staging, parse_member};
 use littleraft_archive::args::WriteArgs;
 
 use crate::admin::AdminOptions;
 use crate::archive::{ArchiveHandle, init_logging, raise_log_retention};
-use crate::layout::{
-    DEFAULT_MEMBERS, STATE_DIR, check_format, cluster_token, member, record_format,
-};
+use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, check_format, cluster_token, record_format};
 use crate::metrics::Metrics;
 use crate::process::exit_on_stdin_eof;
 use crate::replay::Restorable;
@@ -33,7 +31,7 @@ pub struct ReplicaOptions {
     pub id: u64,
     /// IDs and peer addresses of the initial replicas, such as 1=10.0.0.1:7000,2=10.0.0.2:7000. A
     /// new cluster starts once all of them are running
-    #[arg(long, value_delimiter = ',', value_parser = member, default_value = DEFAULT_MEMBERS)]
+    #[arg(long, value_delimiter = ',', value_parser = parse_member, default_value = DEFAULT_MEMBERS)]
     #[arg(help_heading = "Cluster")]
     pub members: Vec<(u64, String)>,
     /// Name that keeps this cluster apart from others that use or have used the same addresses. Use
@@ -75,8 +73,8 @@ pub struct ReplicaOptions {
 }
 
 impl ReplicaOptions {
-    /// Starts a replica of the cluster `name`, and its archiver. The `start` callback receives the
-    /// configured builder.
+    /// Starts a replica of the cluster `name`, its admin endpoint and its archiver. The `start`
+    /// callback receives the configured builder.
     ///
     /// This method blocks until the replica has entered its cluster, while the library logs what it
     /// is waiting for. Binaries should therefore create a [`Process`](crate::Process) first.
@@ -89,16 +87,16 @@ impl ReplicaOptions {
         config: Config,
         start: impl FnOnce(Builder<M>) -> Result<Replica<M>, StartError>,
     ) -> Result<Started<M>, Box<dyn Error>> {
-        if self.with_parent {
-            exit_on_stdin_eof();
-        }
         init_logging();
         let archive = self.archive.open()?;
-        let metrics = Metrics::new(&self.data_dir);
-        let observer = Arc::clone(&metrics);
-        let mut builder = self.builder(name, config)?;
-        if self.admin.listen_admin.is_some() {
-            builder = metrics.recorder.attach(builder);
+        let metrics = Metrics::new(name.split('-').next().unwrap_or(name), &self.data_dir);
+        let builder = self.builder(name, config)?;
+        let routes = M::admin_routes(builder.weak_replica());
+        let mut builder = self
+            .admin
+            .serve(builder, &self.peer_tls, &metrics.registrar, routes)?;
+        if self.with_parent {
+            exit_on_stdin_eof();
         }
         Staging::new(&self.data_dir).finish()?;
         check_format(&self.data_dir, name)?;
@@ -106,13 +104,14 @@ impl ReplicaOptions {
             let command = self.restore_command();
             builder = archive.attach(builder, move || command.hint());
         }
-        let replica = start(builder.observer(move |event| observer.on_event(event)))?;
+        let replica = start(builder)?;
         replica.started().wait()?;
         // A full disk must not prevent the start, and the next start tries again.
         if let Err(error) = record_format(&self.data_dir, name) {
             crate::log!("cannot record the format of the data directory: {error}");
         }
         let archiving = ArchiveHandle::start(archive, &replica, |_| 0)?;
+        metrics.add_archive(&archiving);
         crate::log!("replica {} has started", self.id);
         Ok((replica, archiving, metrics))
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::disconnect::WatchedStream;
@@ -23,6 +24,8 @@ const RESERVE: u64 = 100;
 const BACKOFF: Duration = Duration::from_millis(100);
 /// The minimum interval between log messages about delayed connections.
 const LOG_INTERVAL: Duration = Duration::from_secs(3600);
+/// How long connections wait in the backlog for a replica that is starting.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Throttles the logging of failed handshakes, because any client can cause them at will.
 static REJECTED: LogThrottle = LogThrottle::every(Duration::from_secs(10));
@@ -95,6 +98,29 @@ impl Port {
             listener,
             log: LogThrottle::every(LOG_INTERVAL),
         })
+    }
+
+    /// Calls `start`, which blocks until the replica has entered its cluster. If that takes long,
+    /// closes the connections of clients in the meantime, so that they can try another replica.
+    pub async fn during_startup<T>(mut self, start: impl FnOnce() -> T) -> (Self, T) {
+        let (is_starting, has_started) = oneshot::channel::<()>();
+        let port = tokio::spawn(async move {
+            let reject = async {
+                sleep(STARTUP_TIMEOUT).await;
+                loop {
+                    drop(self.accept().await);
+                }
+            };
+            tokio::select! {
+                biased;
+                _ = has_started => {}
+                () = reject => {}
+            }
+            self
+        });
+        let started = start();
+        drop(is_starting);
+        (port.await.expect("port should not panic"), started)
     }
 
     /// Runs `handle` in a new task for each connection. When the shutdown begins, the port is

@@ -10,12 +10,13 @@ use std::{io, process, thread};
 use littleraft::Replica;
 use littleraft::error::StopReason;
 use littleraft::raw::RawStateMachine;
+use littleraft_admin::NotReady;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
-use crate::{ArchiveHandle, LogThrottle, NotReady, StatusChanges, shutdown};
+use crate::{ArchiveHandle, LogThrottle, StatusChanges, shutdown};
 
 static WAITING_REPAIR: LogThrottle = LogThrottle::every(Duration::from_secs(10));
 
@@ -98,7 +99,7 @@ async fn log_changes<M: RawStateMachine>(mut changes: StatusChanges<M>) {
             None if was_repairing => crate::log!("replica {id} is repaired"),
             _ => {}
         }
-        if let Some(reason) = NotReady::of_repair(&status) {
+        if let Some(reason) = NotReady::of_wait(&status) {
             WAITING_REPAIR.emit(format_args!("replica {id} is {reason}"));
         }
         (leader, was_repairing) = (status.leader, repair.is_some());

@@ -6,7 +6,10 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
+use axum::Router;
 use littleraft::raw::RawStateMachine;
+use littleraft::request::WeakReplica;
+use littleraft_admin::cli::{self, RestoreArgs};
 use littleraft_archive::time::Utc;
 use littleraft_archive::{Archive, ArchiveError, PastState, RecoveryTarget};
 use tempfile::TempDir;
@@ -18,7 +21,7 @@ pub const REPLAY: &str = "replay-";
 /// older the snapshot, the more entries must be replayed.
 const SNAPSHOTS_MAX: usize = 3;
 
-/// A state machine that can be restored from an archive.
+/// The state machine of an app, which can be restored from an archive or a backup.
 pub trait Restorable: RawStateMachine + Sized {
     /// The name that is passed to [`start`](crate::ReplicaOptions::start). It is both the cluster
     /// token and the format of the data directory.
@@ -29,6 +32,19 @@ pub trait Restorable: RawStateMachine + Sized {
     /// # Errors
     /// Returns an error if a file operation fails.
     fn create(dir: &Path) -> io::Result<Self>;
+
+    /// Returns the app's own routes on the admin port.
+    fn admin_routes(_: WeakReplica<Self>) -> Router {
+        Router::new()
+    }
+
+    /// Restores a backup. A state machine with a stager must override this method.
+    ///
+    /// # Errors
+    /// Returns an error if the backup or the data directory is unusable.
+    fn restore_backup(args: &RestoreArgs) -> Result<(), cli::Error> {
+        args.run()
+    }
 
     /// Checks a replayed state for corruption. A state machine needs to implement this method only
     /// if it can keep running while parts of its state are corrupt.

@@ -6,11 +6,12 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
+use littleraft_admin::cli::{RestoreArgs, Staging, WorkDir, parse_member};
 use littleraft_archive::args::{AccessArgs, RecoveryTargetArgs};
-use littleraft_archive::{Archive, ArchiveError, RecoveryTarget, Staging, TimelineId, WorkDir};
+use littleraft_archive::{Archive, ArchiveError, RecoveryTarget, TimelineId};
 use littleraft_tools::restore::Restoration;
 
-use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, cluster_token, member, record_format};
+use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, cluster_token, record_format};
 use crate::replay::{ReplayError, ReplayedState, Restorable};
 
 /// The flags that control how a member is restored. The first member creates a timeline, and the
@@ -59,7 +60,7 @@ impl RestoreMode {
 /// The options of an app's `restore` subcommand.
 #[derive(clap::Args, Clone, Debug)]
 pub struct RestoreOptions {
-    /// URL of the archive, as passed to `serve`
+    /// URL of the archive, as passed to `serve`, or a file that `backup` has written
     pub url: String,
     /// Point in time to restore
     #[command(flatten, next_help_heading = "Recovery target")]
@@ -75,7 +76,7 @@ pub struct RestoreOptions {
     #[arg(long, default_value_t = 1, help_heading = "New cluster")]
     pub id: u64,
     /// IDs and peer addresses of all replicas of the new cluster. Pass the same value to `serve`
-    #[arg(long, value_delimiter = ',', value_parser = member, default_value = DEFAULT_MEMBERS)]
+    #[arg(long, value_delimiter = ',', value_parser = parse_member, default_value = DEFAULT_MEMBERS)]
     #[arg(help_heading = "New cluster")]
     pub members: Vec<(u64, String)>,
     /// Token of the new cluster. Pass the same value to `serve`
@@ -98,6 +99,9 @@ impl RestoreOptions {
     /// A replica refuses to start from a partially restored directory.
     pub fn run<M: Restorable>(&self) -> Result<(), Box<dyn Error>> {
         crate::init_logging();
+        if Path::new(&self.url).is_file() {
+            return Ok(M::restore_backup(&self.backup_args::<M>()?)?);
+        }
         let member = self.member::<M>()?;
         let fill = |dir: &Path| create(dir, member, |parent| self.replay::<M>(parent));
         let (moment, timeline) = match &self.data_dir {
@@ -113,6 +117,25 @@ impl RestoreOptions {
             self.print_next_steps(&moment, timeline);
         }
         Ok(())
+    }
+
+    fn backup_args<M: Restorable>(&self) -> Result<RestoreArgs, &'static str> {
+        let is_newest = matches!(
+            self.mode.target(self.moment.moment::<M>()),
+            RecoveryTarget::Newest
+        );
+        let data_dir = self.data_dir.clone();
+        let data_dir = data_dir.filter(|_| is_newest && !self.mode.access.dry_run);
+        let token = cluster_token(M::CLUSTER_NAME, self.cluster_token.as_deref());
+        Ok(RestoreArgs {
+            backup: self.url.clone().into(),
+            data_dir: data_dir
+                .ok_or("a point in time, --timeline and --dry-run need an archive")?,
+            id: self.id,
+            members: self.members.clone(),
+            cluster_token: Some(token),
+            json: false,
+        })
     }
 
     fn member<M: Restorable>(&self) -> Result<Restoration, String> {

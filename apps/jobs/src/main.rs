@@ -7,7 +7,6 @@ mod disk;
 mod job;
 mod jobs;
 mod machine;
-mod metrics;
 mod request;
 mod service;
 #[cfg(test)]
@@ -23,10 +22,9 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_common::{
-    Acceptor, AdminCommand, AdminEndpoint, ArchiveCommand, DemoOptions, Port, Process,
-    ReplicaOptions, RestoreOptions, bind,
+    Acceptor, AdminCommand, ArchiveCommand, DemoOptions, Port, Process, ReplicaOptions,
+    RestoreOptions, bind,
 };
-use axum::Router;
 use clap::Parser;
 use mimalloc::MiMalloc;
 
@@ -53,7 +51,7 @@ enum Options {
     /// Inspect an archive
     #[command(subcommand)]
     Archive(ArchiveCommand),
-    /// Restore one replica of a new cluster from an archive, at a point in time
+    /// Restore one replica of a new cluster from an archive or a backup
     Restore(RestoreOptions),
 }
 
@@ -64,9 +62,6 @@ struct ServeOptions {
     /// Maximum job size in bytes
     #[arg(long, default_value_t = 65_535, help_heading = "Client API")]
     max_job_size: usize,
-    /// Address on which to serve Prometheus metrics at /metrics, over plain HTTP
-    #[arg(long, value_name = "HOST:PORT", help_heading = "Client API")]
-    listen_metrics: Option<String>,
 }
 
 fn main() -> ExitCode {
@@ -84,19 +79,10 @@ async fn serve(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let process = Process::exit_on_signal()?;
     let tls = Acceptor::new(&options.replica.tls)?;
     let port = Port::new(bind(&options.replica.listen).await?)?;
-    let metrics_port = match &options.listen_metrics {
-        Some(address) => Some(Port::new(bind(address).await?)?),
-        None => None,
-    };
-    let admin = AdminEndpoint::bind(&options.replica).await?;
-    let service = Service::start(&options.replica, options.max_job_size)?;
+    let start = || Service::start(&options.replica, options.max_job_size);
+    let (port, service) = port.during_startup(start).await;
+    let service = service?;
     process.exit_with_replica(&service.replica, &service.archiving);
-    if let Some(admin) = admin {
-        admin.serve(&service.replica, &service.metrics, Router::new());
-    }
-    if let Some(port) = metrics_port {
-        tokio::spawn(metrics::serve(port, Arc::clone(&service)));
-    }
     port.serve(tls, move |client| {
         connection::serve(Arc::clone(&service), client)
     })

@@ -58,8 +58,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_common::{
-    Acceptor, AdminCommand, AdminEndpoint, ArchiveCommand, Connector, DemoOptions, Metrics, Port,
-    Process, ReplicaOptions, RestoreOptions, WebOptions, bind,
+    Acceptor, AdminCommand, ArchiveCommand, Connector, DemoOptions, Metrics, Port, Process,
+    ReplicaOptions, RestoreOptions, WebOptions, bind,
 };
 use axum::Router;
 use axum::http::HeaderValue;
@@ -144,7 +144,7 @@ enum Options {
     /// Inspect an archive
     #[command(subcommand)]
     Archive(ArchiveCommand),
-    /// Restore one replica of a new cluster from an archive, at a point in time
+    /// Restore one replica of a new cluster from an archive or a backup
     Restore(RestoreOptions),
 }
 
@@ -205,16 +205,9 @@ async fn serve(
     let listener = bind(&options.listen).await?;
     let address = listener.local_addr()?;
     let port = Port::new(listener)?;
-    let admin = AdminEndpoint::bind(options).await?;
-    let service = Service::start(options, flags)?;
+    let (port, service) = port.during_startup(|| Service::start(options, flags)).await;
+    let service = service?;
     process.exit_with_replica(&service.replica, &service.archiving);
-    if let Some(admin) = admin {
-        admin.serve(
-            &service.replica,
-            &service.metrics,
-            policy::routes(&service.replica),
-        );
-    }
     let has_auth = users.is_some();
     let server = Server {
         is_relp_local: has_auth,

@@ -2,11 +2,13 @@
 
 use std::error::Error;
 
-use apps_common::{AdminError, Target, propose_options};
+use apps_common::{connect, propose_options};
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
-use littleraft::Replica;
+use littleraft::request::WeakReplica;
+use littleraft_admin::ApiError;
+use littleraft_admin::cli::Target;
 
 use crate::logs::{HOUR, Policy, PolicyChange};
 use crate::machine::{Command, Machine};
@@ -53,7 +55,7 @@ impl PolicyOptions {
     /// Returns an error if the cluster is unavailable.
     pub async fn run(&self) -> Result<(), Box<dyn Error>> {
         let change = self.retention.change(self.require_auth);
-        let client = self.target.connect().await?;
+        let client = connect(&self.target).await?;
         let policy: Policy = client.post("/policy", &change).await?;
         println!("{policy}");
         Ok(())
@@ -61,15 +63,17 @@ impl PolicyOptions {
 }
 
 /// Returns the route that serves the subcommand on the admin endpoint.
-pub fn routes(replica: &Replica<Machine>) -> Router {
+pub fn routes(replica: WeakReplica<Machine>) -> Router {
     let routes = Router::new().route("/policy", post(change));
-    routes.with_state(replica.clone())
+    routes.with_state(replica)
 }
 
 async fn change(
-    State(replica): State<Replica<Machine>>,
+    State(replica): State<WeakReplica<Machine>>,
     Json(change): Json<PolicyChange>,
-) -> Result<Json<Policy>, AdminError> {
+) -> Result<Json<Policy>, ApiError> {
+    let replica = replica.upgrade();
+    let replica = replica.ok_or_else(|| ApiError::unavailable("the replica is not running"))?;
     let command = Command::SetPolicy(change).to_bytes().into();
     let committed = replica.propose_with(command, propose_options()).await?;
     Ok(Json(committed.response.policy))

@@ -11,9 +11,11 @@ use apps_common::{
     ArchiveHandle, DiskSpace, Isolated, Metrics, Recoverable, Recovery, ReplicaOptions, Restorable,
     Started, propose_options, unix_nanos, until_isolated,
 };
+use axum::Router;
 use axum::http::StatusCode;
 use littleraft::Replica;
 use littleraft::error::{ProposeError, ReadError, StartError};
+use littleraft::request::WeakReplica;
 use littleraft::status::Status;
 use tokio::sync::{Semaphore, broadcast, oneshot, watch};
 use tokio::task::spawn_blocking;
@@ -78,6 +80,10 @@ impl Restorable for Machine {
 
     fn create(dir: &Path) -> io::Result<Self> {
         ChunkStore::open_real(dir.to_owned()).map(Self::new)
+    }
+
+    fn admin_routes(replica: WeakReplica<Self>) -> Router {
+        crate::policy::routes(replica)
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use apps_common::{NotReady, Scrape, probe_readiness};
+use apps_common::Scrape;
 use axum::Json;
 use axum::extract::State;
+use littleraft_admin::probe_readiness;
 use serde_json::{Value, json};
 
 use crate::error::HttpError;
@@ -12,9 +13,6 @@ use crate::service::Service;
 
 /// Returns 200 and the leader's ID if this replica can serve a query now, and 503 otherwise.
 pub async fn ready(State(service): State<Arc<Service>>) -> Result<String, HttpError> {
-    if let Some(reason) = NotReady::of_repair(&service.status()) {
-        return Err(HttpError::unavailable(reason));
-    }
     let probe = || async {
         let barrier = service.replica.read(|_| ()).await;
         barrier.map_err(|error| error.to_string())?;
@@ -34,9 +32,7 @@ pub async fn version() -> Json<Value> {
 
 /// Returns this replica's Prometheus metrics, without contacting other replicas.
 pub async fn metrics(State(service): State<Arc<Service>>) -> Scrape {
-    let scrape = service
-        .metrics
-        .scrape("logs", &service.replica, &service.archiving);
+    let scrape = service.metrics.scrape();
     // The state is unavailable during a repair, when the other metrics matter most.
     if let Ok(logs) = service.local_logs().await {
         let ((lines, bytes), streams) = (logs.size(), logs.labels().count() as u64);

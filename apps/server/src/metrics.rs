@@ -6,9 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
-use apps_common::metrics::{Registrar, ReplicaMetrics, signed};
+use apps_common::metrics::{ARCHIVE_GAUGES, Registrar, signed};
+use littleraft::Builder;
 use littleraft::membership::{ReplicaId, Role};
+use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, RaftEvent, State, Status};
+use littleraft_admin::register_metrics;
 use littleraft_api::ETCD_VERSION;
 use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge};
@@ -21,7 +24,8 @@ pub struct Metrics {
     /// Client request metrics.
     pub calls: CallMetrics,
     peers: PeerMetrics,
-    replica: ReplicaMetrics,
+    /// In the order of [`ARCHIVE_GAUGES`].
+    archive: Vec<IntGauge>,
     has_leader: IntGauge,
     is_leader: IntGauge,
     is_learner: IntGauge,
@@ -100,7 +104,7 @@ impl Metrics {
     /// Registers the metrics of member `id`. If `is_extensive` is set, request latencies are
     /// recorded too.
     pub fn new(id: ReplicaId, is_extensive: bool) -> Arc<Self> {
-        let to = Registrar::default();
+        let to = Registrar::for_process();
         let version = ETCD_VERSION;
         to.info_metric(
             "etcd_server_id",
@@ -131,7 +135,11 @@ impl Metrics {
         Arc::new(Self {
             calls: CallMetrics::new(&to, is_extensive),
             peers: PeerMetrics::new(&to),
-            replica: ReplicaMetrics::new(&to),
+            archive: Vec::from_iter(
+                ARCHIVE_GAUGES
+                    .iter()
+                    .map(|gauge| to.gauge(gauge.name, gauge.help)),
+            ),
             has_leader: to.gauge(
                 "etcd_server_has_leader",
                 "1 if this member has a leader, otherwise 0.",
@@ -221,9 +229,15 @@ impl Metrics {
         added.expect("metric names should be unique");
     }
 
-    /// Updates the metrics from a replica event.
-    pub fn on_event(&self, event: &Event) {
-        self.replica.on_event(event);
+    /// Adds the metrics of the replica that `builder` starts. Call this only once.
+    pub fn attach<M: RawStateMachine>(self: &Arc<Self>, builder: Builder<M>) -> Builder<M> {
+        let metrics = Arc::clone(self);
+        let builder = register_metrics(builder, &self.registry.0);
+        let builder = builder.expect("metric names should be unique");
+        builder.observer(move |event| metrics.on_event(event))
+    }
+
+    fn on_event(&self, event: &Event) {
         match event {
             Event::Synced(time) => self.flushes.observe(time.as_secs_f64()),
             Event::Sent(to, bytes) => self.peers.get(*to).sent.inc_by(*bytes as u64),
@@ -256,12 +270,13 @@ impl Metrics {
 
     /// Updates the archive metrics.
     pub fn set_archive(&self, status: &littleraft_archive::Status) {
-        self.replica.set_archive(status);
+        for (gauge, definition) in self.archive.iter().zip(ARCHIVE_GAUGES) {
+            gauge.set(signed((definition.value)(status)));
+        }
     }
 
     /// Renders the metrics in the Prometheus text format.
     pub fn page(&self, status: &Status) -> String {
-        self.replica.set_status(status);
         self.has_leader.set(status.leader.is_some().into());
         self.is_leader.set((status.state == State::Leader).into());
         self.is_learner.set(is_learner(status).into());

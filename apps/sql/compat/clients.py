@@ -108,7 +108,7 @@ def until(condition, seconds=60):
 
 def leader_among(ports):
     """Returns the leader's port."""
-    return until(lambda: next((port for port in ports if Connection(port).metric("sql_is_leader")), None))
+    return until(lambda: next((port for port in ports if Connection(port).metric("little_raft_is_leader")), None))
 
 
 def start_load(port, sql, names=(), **options):

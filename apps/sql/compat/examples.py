@@ -20,7 +20,7 @@ def main():
         token_file.write_text(TOKEN)
         replicas = [serve("sql", PORT, directory, replica, MEMBERS, "--token-file", token_file) for replica in MEMBERS]
         try:
-            follows = lambda connection: connection.metric("sql_has_leader") and not connection.metric("sql_is_leader")
+            follows = lambda connection: connection.metric("little_raft_has_leader") and not connection.metric("little_raft_is_leader")
             port = until(lambda: next((PORT + member for member in MEMBERS if follows(Connection(PORT + member, TOKEN))), None))
             drizzle = node("customers.js", f"http://127.0.0.1:{port}", TOKEN)
             print(drizzle.communicate(timeout=60)[0], end="")

@@ -21,12 +21,12 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use apps_common::{
-    Acceptor, AdminCommand, AdminEndpoint, ArchiveCommand, DemoOptions, Port, Process,
-    ReplicaOptions, RestoreOptions, WebOptions, bind, read_tokens,
+    Acceptor, AdminCommand, ArchiveCommand, DemoOptions, Port, Process, ReplicaOptions,
+    RestoreOptions, WebOptions, bind,
 };
-use axum::Router;
 use bytesize::ByteSize;
 use clap::Parser;
+use littleraft_admin::read_tokens;
 use tokio::runtime;
 
 use crate::http::{Api, ApiOptions, connections, policy};
@@ -60,7 +60,7 @@ enum Options {
     /// Inspect an archive
     #[command(subcommand)]
     Archive(ArchiveCommand),
-    /// Restore one replica of a new cluster from an archive, at a point in time
+    /// Restore one replica of a new cluster from an archive or a backup
     Restore(RestoreOptions),
     /// Export one database from an archive to a SQLite file, at a point in time
     Export(ExportOptions),
@@ -125,12 +125,11 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     // Creating the port raises the open file limit. This must happen before the service starts,
     // because the limit determines how many databases stay open.
     let port = Port::new(listener)?;
-    let admin = AdminEndpoint::bind(&options.replica).await?;
-    let service = Service::start(&options.replica)?;
+    let (port, service) = port
+        .during_startup(|| Service::start(&options.replica))
+        .await;
+    let service = service?;
     process.exit_with_replica(&service.replica, &service.archiving);
-    if let Some(admin) = admin {
-        admin.serve(&service.replica, &service.metrics, Router::new());
-    }
     let (has_auth, domain) = (!tokens.is_empty(), options.domain.clone());
     let mut web = options.web.clone();
     web.allow_host.extend(

@@ -37,15 +37,11 @@ mod chain;
 mod clock;
 mod error;
 mod names;
-#[cfg(feature = "clap")]
-mod platform;
 mod read;
 mod request;
 mod seal;
 mod segment;
 mod snapshot;
-#[cfg(feature = "clap")]
-mod staging;
 mod summary;
 #[cfg(test)]
 mod tests;
@@ -53,8 +49,6 @@ pub mod time;
 mod timeline;
 mod url;
 mod verify;
-#[cfg(feature = "clap")]
-mod work_dir;
 mod write;
 
 pub use object_store;
@@ -65,10 +59,6 @@ pub use crate::error::ArchiveError;
 pub use crate::names::TimelineId;
 pub use crate::read::{ArchivedEntry, PastState, RecoveryTarget};
 pub use crate::seal::Key;
-#[cfg(feature = "clap")]
-pub use crate::staging::Staging;
 pub use crate::summary::{Contents, Span, TimelineSummary};
 pub use crate::timeline::Branch;
-#[cfg(feature = "clap")]
-pub use crate::work_dir::WorkDir;
 pub use crate::write::{Archiver, Settings, Status};

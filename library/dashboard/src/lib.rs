@@ -7,14 +7,17 @@
 //! use littleraft_dashboard::Dashboard;
 //!
 //! let builder = Replica::builder(1).members([(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001")]);
-//! let dashboard = Dashboard::new().peers(["http://10.0.0.2:9001"]);
-//! let replica = dashboard.serve(builder, "10.0.0.1:9001")?.start(Counter::default)?;
+//! let dashboard = Dashboard::new().peers(["http://10.0.0.2:9001/dashboard"]);
+//! let (builder, routes) = dashboard.attach(builder);
+//! let replica = builder.start(Counter::default)?;
+//! let service: axum::Router = axum::Router::new().nest_service("/dashboard", routes);
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! [`Dashboard::serve`] needs no async runtime. [`Dashboard::attach`] returns an axum router
-//! instead, which you can put behind your own authentication and TLS.
+//! Most services use [`littleraft-admin`](https://docs.rs/littleraft-admin) instead, which serves
+//! the dashboard with authentication and finds the other members. Use this crate directly to put
+//! the dashboard behind your own authentication.
 //!
 //! # Security
 //!

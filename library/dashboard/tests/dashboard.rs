@@ -52,9 +52,23 @@ impl Cluster {
     }
 
     fn serve(&self, id: u64, dashboard: Dashboard, address: SocketAddr) -> Replica<Fragile> {
-        let builder = dashboard.serve(self.builder(id), address).unwrap();
+        let builder = serve(dashboard, self.builder(id), address);
         builder.start(Fragile::default).unwrap()
     }
+}
+
+fn serve(dashboard: Dashboard, builder: Builder<Fragile>, address: SocketAddr) -> Builder<Fragile> {
+    let (builder, routes) = dashboard.attach(builder);
+    spawn_server(routes, address);
+    builder
+}
+
+fn spawn_server(routes: Router, address: SocketAddr) {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().build().unwrap();
+    let listener = runtime.block_on(tokio::net::TcpListener::bind(address));
+    let server = axum::serve(listener.unwrap(), routes);
+    std::thread::spawn(move || runtime.block_on(server.into_future()));
 }
 
 /// Returns addresses below the ephemeral range, so that outgoing connections cannot take them.
@@ -129,7 +143,7 @@ fn joining_replica_is_shown_without_the_reason() {
         let is_ready = flag.load(Ordering::Relaxed);
         is_ready.then_some(()).ok_or("a secret".into())
     });
-    let builder = Dashboard::new().serve(builder, address).unwrap();
+    let builder = serve(Dashboard::new(), builder, address);
     let _replica = builder.start(Fragile::default).unwrap();
     let mut frames = frames(address, "/frames")
         .inspect(|frame| assert!(!format!("{frame:?}").contains("secret"), "{frame:?}"));
@@ -150,8 +164,8 @@ fn other_observers_are_kept() {
         let flag = Arc::clone(flag);
         builder.observer(move |_| flag.store(true, Ordering::Relaxed))
     };
-    let builder = Dashboard::new().serve(observe(cluster.builder(1), &before), address);
-    let _replica = observe(builder.unwrap(), &after)
+    let builder = observe(cluster.builder(1), &before);
+    let _replica = observe(serve(Dashboard::new(), builder, address), &after)
         .start(Fragile::default)
         .unwrap();
     assert!(frames(address, "/frames").any(|frame| !frame.events.is_empty()));
@@ -168,7 +182,6 @@ fn dashboard_ends_with_its_replica() {
     assert!(frames.next().is_some());
     drop(replica);
     frames.for_each(drop);
-    until("the port to close", || TcpStream::connect(address).is_err());
 }
 
 #[test]
@@ -198,14 +211,8 @@ fn nested_router_shows_a_failure_without_its_data() {
     let cluster = Cluster::new(1);
     let (builder, dashboard) = Dashboard::new().attach(cluster.builder(1));
     let replica = builder.start(Fragile::default).unwrap();
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    let runtime = runtime.enable_all().build().unwrap();
-    let listener = runtime
-        .block_on(tokio::net::TcpListener::bind("127.0.0.1:0"))
-        .unwrap();
-    let address = listener.local_addr().unwrap();
-    let routes = Router::new().nest_service("/raft", dashboard);
-    std::thread::spawn(move || runtime.block_on(async { axum::serve(listener, routes).await }));
+    let [address] = free_addresses();
+    spawn_server(Router::new().nest_service("/raft", dashboard), address);
 
     let (status, mut lines) = get(address, "/raft", "localhost");
     assert!(status == 307 && lines.any(|line| line == "location: ./raft/index.html"));

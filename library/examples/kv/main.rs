@@ -1,5 +1,5 @@
 //! A key-value service on axum and redb. Raft runs on the service's own HTTP port, existing data is
-//! imported, and reads run concurrently.
+//! imported, and reads run concurrently. The binary includes the commands of `littleraft-admin`.
 //!
 //! ```text
 //! kv put data-1 color red                # data from before the cluster
@@ -7,7 +7,7 @@
 //! kv serve data-2 2 127.0.0.1:8002 &
 //! curl 127.0.0.1:8001/initialize --json '{"1": "127.0.0.1:8001", "2": "127.0.0.1:8002"}'
 //! kv serve data-3 3 127.0.0.1:8003 &
-//! curl -X PUT 127.0.0.1:8001/members/3 -d 127.0.0.1:8003
+//! kv member add 3=127.0.0.1:8003 --endpoints 127.0.0.1:8001/admin
 //! curl 127.0.0.1:8003/keys/color
 //! ```
 
@@ -18,52 +18,66 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt::Display;
 use std::io::ErrorKind;
+use std::path::PathBuf;
 
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::routing::{get, post, put};
+use axum::routing::{get, post};
+use clap::Parser;
 use littleraft::Replica;
-use littleraft::membership::MemberChange;
+use littleraft_admin::Admin;
 
 use self::store::Store;
 
 type Service = State<Replica<Store>>;
 type Response<T> = Result<T, (StatusCode, String)>;
 
+#[derive(Parser)]
+#[command(about = "A replicated key-value service")]
+enum Arguments {
+    /// Write a key without replication
+    Put {
+        dir: PathBuf,
+        key: String,
+        value: String,
+    },
+    /// Run one replica
+    Serve {
+        dir: PathBuf,
+        id: u64,
+        address: String,
+    },
+    #[command(flatten)]
+    Admin(littleraft_admin::cli::Command),
+}
+
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt().init();
-    let arguments = Vec::from_iter(std::env::args().skip(1));
-    match &Vec::from_iter(arguments.iter().map(String::as_str))[..] {
-        ["put", dir, key, value] => {
-            let dir = std::path::Path::new(dir).join("store");
+    match Arguments::parse() {
+        Arguments::Put { dir, key, value } => {
+            let dir = dir.join("state");
             std::fs::create_dir_all(&dir)?;
-            Ok(Store::open(&dir)?.put_locally(key, value)?)
+            Ok(Store::open(&dir)?.put_locally(&key, &value)?)
         }
-        ["serve", dir, id, address] => serve(dir.as_ref(), id.parse()?, address).await,
-        _ => Err("usage: kv put DIR KEY VALUE | kv serve DIR ID HOST:PORT".into()),
+        Arguments::Serve { dir, id, address } => serve(dir, id, &address).await,
+        Arguments::Admin(command) => Ok(command.run_durable(Store::open).await?),
     }
 }
 
-async fn serve(dir: &std::path::Path, id: u64, address: &str) -> Result<(), Box<dyn Error>> {
+async fn serve(dir: PathBuf, id: u64, address: &str) -> Result<(), Box<dyn Error>> {
     let listener = tokio::net::TcpListener::bind(address).await?;
-    let replica = Replica::builder(id)
-        .idle(address)
-        .import()
-        .data_dir(dir)
-        .state_dir(dir.join("store"))
-        .cluster(transport::Http::default())
-        .start_durable(Store::open)?;
+    let builder = Replica::builder(id).idle(address).import().data_dir(dir);
+    let builder = builder.cluster(transport::Http::default());
+    // A token would not protect this port, because the transport has no authentication either.
+    let (builder, admin) = Admin::new().allow_unauthenticated().attach(builder)?;
+    let replica = builder.start_durable(Store::open)?;
     let routes = axum::Router::new()
         .route("/keys/{key}", get(get_key).put(put_key))
         .route("/initialize", post(initialize))
-        .route("/members/{id}", put(add_member))
-        .route(
-            "/status",
-            get(|State(replica): Service| async move { Json(replica.status()) }),
-        )
         .with_state(replica.clone())
+        .nest("/admin", admin)
         .merge(transport::routes(replica.inbox()));
     tokio::select! {
         served = axum::serve(listener, routes) => Ok(served?),
@@ -95,11 +109,6 @@ async fn get_key(State(replica): Service, Path(key): Path<String>) -> Response<S
 /// Bootstraps the cluster from the data of the member with the lowest id, unless a member has one.
 async fn initialize(State(replica): Service, members: Json<BTreeMap<u64, String>>) -> Response<()> {
     replica.initialize(members.0).await.map_err(unavailable)
-}
-
-async fn add_member(State(replica): Service, Path(id): Path<u64>, address: String) -> Response<()> {
-    let added = replica.change_members(MemberChange::new().add(id, address));
-    added.await.map(drop).map_err(unavailable)
 }
 
 fn unavailable(error: impl Display) -> (StatusCode, String) {

@@ -1,14 +1,13 @@
-//! Prometheus metrics. Activity metrics are updated from requests and from the library's events,
-//! while sizes and log positions are read at scrape time.
+//! Prometheus metrics. Activity metrics are updated from requests, while sizes are read at scrape
+//! time.
 //!
 //! The metrics that the server also has start with `little_raft_`, and all others with the name of
 //! the app.
 
 mod archive;
 mod registrar;
-mod replica;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,80 +15,70 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use littleraft::Replica;
 use littleraft::raw::RawStateMachine;
-use littleraft::status::Event;
-use littleraft_dashboard::Recorder;
 use prometheus::core::Collector;
 use prometheus::{HistogramVec, IntCounterVec, Registry, TEXT_FORMAT};
-use rustix::fs::statvfs;
+use rustix::fs::{StatVfs, statvfs};
 
-pub(crate) use self::archive::ARCHIVE_GAUGES;
+pub use self::archive::{ARCHIVE_GAUGES, ArchiveGauge};
 pub use self::registrar::{Registrar, signed};
-pub use self::replica::ReplicaMetrics;
 use crate::archive::ArchiveHandle;
 
-/// The metrics that all apps share.
+/// The metrics that all apps share. The admin port serves them, and an app's client port can add
+/// more to a [`Scrape`].
 pub struct Metrics {
-    registrar: Registrar,
-    replica: ReplicaMetrics,
+    app: String,
+    pub(crate) registrar: Registrar,
     latency: HistogramVec,
     errors: IntCounterVec,
-    fsyncs: HistogramVec,
-    round_trips: HistogramVec,
-    data_dir: PathBuf,
-    /// The replica's history, for the dashboard.
-    pub(crate) recorder: Recorder,
 }
 
 impl Metrics {
-    /// Creates the metrics of the replica in `data_dir`.
-    pub fn new(data_dir: &Path) -> Arc<Self> {
-        // Each scrape registers the metrics in `own` under the name of the app.
-        let (registrar, own) = (Registrar::default(), Registrar::default());
+    /// Creates the metrics of the replica of `app` in `data_dir`.
+    ///
+    /// # Panics
+    /// Panics if `app` is not a valid prefix for the name of a metric.
+    pub fn new(app: &str, data_dir: &Path) -> Arc<Self> {
+        let registrar = Registrar::for_process();
+        let add_disk_gauge = |name, help, blocks: fn(&StatVfs) -> u64| {
+            let dir = data_dir.to_owned();
+            // The directory may be missing during a repair, which must not fail the scrape.
+            let bytes = move || {
+                statvfs(&dir).map_or(f64::NAN, |disk| (blocks(&disk) * disk.f_frsize) as f64)
+            };
+            registrar.pulling_gauge(&format!("{app}_{name}"), help, bytes);
+        };
+        add_disk_gauge("disk_size_bytes", "Size of the data disk", |disk| {
+            disk.f_blocks
+        });
+        add_disk_gauge("disk_available_bytes", "Free disk space", |disk| {
+            disk.f_bavail
+        });
         Arc::new(Self {
-            replica: ReplicaMetrics::new(&registrar),
-            latency: own.times(
-                "request_duration_seconds",
+            app: app.into(),
+            latency: registrar.times(
+                &format!("{app}_request_duration_seconds"),
                 "Request latency in seconds",
                 &["request"],
                 0.000_25,
                 18,
             ),
-            errors: own.counters(
-                "request_errors_total",
+            errors: registrar.counters(
+                &format!("{app}_request_errors_total"),
                 "Total number of failed requests",
                 &["request", "code"],
             ),
-            fsyncs: own.times(
-                "fsync_duration_seconds",
-                "Latency of writing and syncing the Raft log in seconds",
-                &[],
-                0.000_1,
-                16,
-            ),
-            round_trips: own.times(
-                "peer_round_trip_seconds",
-                "Round-trip time to the followers in seconds",
-                &[],
-                0.000_1,
-                16,
-            ),
-            data_dir: data_dir.into(),
-            recorder: Recorder::default(),
             registrar,
         })
     }
 
-    pub(crate) fn on_event(&self, event: &Event) {
-        self.replica.on_event(event);
-        let (histogram, time) = match event {
-            Event::Synced(time) => (&self.fsyncs, time),
-            Event::RoundTrip(_, time) => (&self.round_trips, time),
-            _ => return,
-        };
-        let histogram = histogram.with_label_values::<&str>(&[]);
-        histogram.observe(time.as_secs_f64());
+    /// Adds the metrics of the archiver, which are zero if archiving is disabled.
+    pub(crate) fn add_archive<M: RawStateMachine>(&self, archive: &ArchiveHandle<M>) {
+        for gauge in ARCHIVE_GAUGES {
+            let archive = archive.clone();
+            let value = move || archive.status().as_ref().map_or(0, gauge.value) as f64;
+            self.registrar.pulling_gauge(gauge.name, gauge.help, value);
+        }
     }
 
     /// Records the latency of a request. `request` must come from a fixed set of names.
@@ -119,41 +108,12 @@ impl Metrics {
     }
 
     /// Collects the current values, without contacting other replicas.
-    ///
-    /// # Panics
-    /// Panics if `app` is empty.
-    pub fn scrape<M: RawStateMachine>(
-        &self,
-        app: &str,
-        replica: &Replica<M>,
-        archive: &ArchiveHandle<M>,
-    ) -> Scrape {
-        let status = replica.status();
-        self.replica.set_status(&status);
-        if let Some(status) = archive.status() {
-            self.replica.set_archive(&status);
-        }
-        let registry = Registry::new_custom(Some(app.into()), None);
-        let scrape = Scrape {
+    pub fn scrape(&self) -> Scrape {
+        let registry = Registry::new_custom(Some(self.app.clone()), None);
+        Scrape {
             shared: self.registrar.render(),
             app: Registrar(registry.expect("the app should have a name")),
-        };
-        scrape.add(Ok(self.latency.clone()));
-        scrape.add(Ok(self.errors.clone()));
-        scrape.add(Ok(self.fsyncs.clone()));
-        scrape.add(Ok(self.round_trips.clone()));
-        let (has_leader, is_leader) = (status.leader.is_some(), status.leader == Some(status.id));
-        scrape.gauge("has_leader", "Whether a leader is known", has_leader.into());
-        scrape.gauge("is_leader", "Whether this is the leader", is_leader.into());
-        scrape.gauge("committed", "Last committed log index", status.committed);
-        scrape.gauge("applied", "Last applied log index", status.applied);
-        // The directory may be missing during a repair, which must not fail the scrape.
-        if let Ok(disk) = statvfs(&self.data_dir) {
-            let (size, available) = (disk.f_blocks * disk.f_frsize, disk.f_bavail * disk.f_frsize);
-            scrape.gauge("disk_size_bytes", "Size of the data disk", size);
-            scrape.gauge("disk_available_bytes", "Free disk space", available);
         }
-        scrape
     }
 }
 

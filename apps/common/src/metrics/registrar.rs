@@ -2,8 +2,8 @@
 
 use prometheus::core::Collector;
 use prometheus::{
-    HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
-    TextEncoder, exponential_buckets,
+    HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
+    PullingGauge, Registry, TextEncoder, exponential_buckets,
 };
 
 /// Registers metrics with static names. Its methods panic if a name is invalid or already in use.
@@ -19,9 +19,32 @@ impl Registrar {
         metric
     }
 
+    /// Returns a registry with the metrics of this process.
+    pub fn for_process() -> Self {
+        let registrar = Self::default();
+        #[cfg(target_os = "linux")]
+        registrar
+            .0
+            .register(Box::new(
+                prometheus::process_collector::ProcessCollector::for_self(),
+            ))
+            .expect("metric names should be unique");
+        registrar
+    }
+
     /// Registers a gauge.
     pub fn gauge(&self, name: &str, help: &str) -> IntGauge {
         self.add(IntGauge::new(name, help))
+    }
+
+    /// Registers a gauge whose `value` is computed at scrape time.
+    pub fn pulling_gauge(
+        &self,
+        name: &str,
+        help: &str,
+        value: impl Fn() -> f64 + Send + Sync + 'static,
+    ) {
+        self.add(PullingGauge::new(name, help, Box::new(value)));
     }
 
     /// Registers a counter.

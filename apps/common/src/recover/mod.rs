@@ -7,11 +7,13 @@ use std::io::{self, Write, stdout};
 use std::path::{Path, PathBuf};
 
 use littleraft::membership::ReplicaId;
+use littleraft_admin::cli::Staging;
+use littleraft_admin::cli::recover::{describe_consequences, describe_survivor};
 use littleraft_archive::args::KeyArgs;
-use littleraft_archive::{Archive, ArchiveError, Staging};
+use littleraft_archive::{Archive, ArchiveError};
 use littleraft_tools::recover::{Survivor, inspect_cluster};
 
-use self::report::{compare_with_archive, describe_consequences, describe_survivor};
+use self::report::compare_with_archive;
 
 /// The options of the `recover` subcommand.
 #[derive(clap::Args, Clone, Debug)]

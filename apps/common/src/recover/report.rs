@@ -1,51 +1,11 @@
-//! The output of the `recover` command.
+//! Compares a survivor with its cluster's archive.
 
-use std::path::Path;
 use std::time::SystemTime;
 
-use littleraft::membership::{Member, ReplicaId};
 use littleraft::raw::LogId;
 use littleraft_archive::time::Utc;
 use littleraft_archive::{Archive, ArchiveError, ArchivedEntry, Contents, TimelineId};
 use littleraft_tools::recover::Survivor;
-
-/// Describes the log and the membership of the stopped replica in `dir`.
-pub(super) fn describe_survivor(
-    survivor: &Survivor,
-    dir: &Path,
-    format_id: fn(ReplicaId) -> String,
-) -> String {
-    let Survivor {
-        replica,
-        cluster,
-        term,
-        last,
-        committed,
-        ..
-    } = survivor;
-    let replica = format_id(*replica);
-    let snapshot = survivor.snapshot.map(place);
-    let snapshot = snapshot.unwrap_or_else(|| "none".into());
-    let torn = if survivor.is_torn {
-        ", followed by a torn write that was never acknowledged"
-    } else {
-        ""
-    };
-    let members = survivor.membership.members.iter();
-    let members: Vec<String> = members
-        .map(|entry| member(entry, survivor, format_id))
-        .collect();
-    format!(
-        "replica {replica} in {}, of cluster {cluster:x}\n  \
-           log:        ends at {}{torn}; latest term is {term}\n  \
-           committed:  up to index {committed} or later\n  \
-           snapshot:   {snapshot}\n  \
-           members:    {}\n",
-        dir.display(),
-        place(*last),
-        members.join("\n              "),
-    )
-}
 
 /// Compares the survivor with its cluster's archive, and recommends the newer one. `restore` is the
 /// command that restores an archive.
@@ -63,8 +23,9 @@ pub(super) fn compare_with_archive(
     let (contents, entry) = (archive.contents()?, archive.last_entry(survivor.cluster)?);
     let mut lines = vec![match entry {
         Some(entry) => format!(
-            "  archive:    ends at {}, at {}",
-            place(entry.position),
+            "  archive:    ends at index {} of term {}, at {}",
+            entry.position.index,
+            entry.position.term,
             Utc(entry.time)
         ),
         None => "  archive:    has no restorable state of this cluster".into(),
@@ -114,46 +75,4 @@ fn advice(
                 .into(),
         )
     }
-}
-
-fn place(position: LogId) -> String {
-    format!("index {} of term {}", position.index, position.term)
-}
-
-fn member(member: &Member, survivor: &Survivor, format_id: fn(ReplicaId) -> String) -> String {
-    let own = match (member.id == survivor.replica, member.witness) {
-        (true, _) => " (this member)",
-        (false, true) => " (witness)",
-        (false, false) => "",
-    };
-    format!("{} {}{own}", format_id(member.id), member.address)
-}
-
-/// Describes what `command` does if it is run with `--accept-data-loss`. `more` contains additional
-/// list items, each of which ends with a newline.
-pub(super) fn describe_consequences(survivor: &Survivor, command: &str, more: &str) -> String {
-    let last = survivor.last;
-    let unsure = match last.index - survivor.committed {
-        0 => String::new(),
-        1 => format!(
-            "- entry {} may never have been committed, but will be applied\n",
-            last.index
-        ),
-        _ => format!(
-            "- entries {} to {} may never have been committed, but will be applied\n",
-            survivor.committed + 1,
-            last.index
-        ),
-    };
-    format!(
-        "{command} --accept-data-loss makes it the only member of a new cluster:\n\
-         - entries on other members after {} are lost, even if they were acknowledged\n\
-         {unsure}{more}\
-         - the other members cannot rejoin: stop them permanently, and move their data \
-         directories aside before adding them again\n\
-         If several members survived, recover only the one whose log ends with the highest term, \
-         and then the highest index.\n\
-         Nothing was changed yet.\n",
-        place(last),
-    )
 }

@@ -39,18 +39,6 @@ impl Acceptor {
         })
     }
 
-    /// Creates an acceptor that requires a peer certificate, or returns `None` without peer TLS.
-    pub(crate) fn only_peers(options: &PeerTlsOptions) -> Result<Option<Self>, TlsError> {
-        let Some(files) = options.files() else {
-            return Ok(None);
-        };
-        load(&files)?;
-        Ok(Some(Self {
-            clients: Some(files),
-            peers: None,
-        }))
-    }
-
     /// Also accepts other replicas that authenticate with their peer certificates.
     #[must_use]
     pub fn with_peers(self, options: &PeerTlsOptions) -> Self {

@@ -11,6 +11,7 @@ use std::io;
 use std::path::PathBuf;
 
 use littleraft::config::Tls;
+use littleraft_admin::cli::TlsArgs;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 
@@ -65,16 +66,8 @@ pub struct ClientTlsOptions {
 /// The TLS flags for replicas and administrative commands.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub struct PeerTlsOptions {
-    /// Certificate chain to present to replicas (PEM)
-    #[arg(long, requires_all = ["peer_key_file", "peer_trusted_ca_file"], help_heading = "TLS")]
-    pub peer_cert_file: Option<PathBuf>,
-    /// Private key for --peer-cert-file (PEM)
-    #[arg(long, requires = "peer_cert_file", help_heading = "TLS")]
-    pub peer_key_file: Option<PathBuf>,
-    /// CA certificates (PEM). Replicas and administrative commands must present a certificate
-    /// signed by one of them
-    #[arg(long, requires = "peer_cert_file", help_heading = "TLS")]
-    pub peer_trusted_ca_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) files: TlsArgs,
 }
 
 /// The PEM files of one side of a connection.
@@ -96,13 +89,18 @@ impl ClientTlsOptions {
 }
 
 impl PeerTlsOptions {
-    /// Returns a connector for the client ports and the admin ports of replicas.
+    /// Returns a connector for the client ports of replicas.
     pub fn connector(&self) -> Connector {
-        let identity = self.peer_cert_file.clone().zip(self.peer_key_file.clone());
-        Connector::new(self.peer_trusted_ca_file.clone(), identity).with_protocol(PEER_PROTOCOL)
+        let identity = self
+            .files
+            .peer_cert_file
+            .clone()
+            .zip(self.files.peer_key_file.clone());
+        Connector::new(self.files.peer_trusted_ca_file.clone(), identity)
+            .with_protocol(PEER_PROTOCOL)
     }
 
-    /// Returns the configuration of the Raft transport, or `None` if TLS is disabled.
+    /// Returns the configuration of the peer and admin ports, or `None` if TLS is disabled.
     pub(crate) fn transport(&self) -> Option<Tls> {
         let files = self.files()?;
         let identity = (files.certificate, files.key);
@@ -124,9 +122,9 @@ impl PeerTlsOptions {
 
     fn files(&self) -> Option<Files> {
         Some(Files {
-            certificate: self.peer_cert_file.clone()?,
-            key: self.peer_key_file.clone()?,
-            trusted: Some(self.peer_trusted_ca_file.clone()?),
+            certificate: self.files.peer_cert_file.clone()?,
+            key: self.files.peer_key_file.clone()?,
+            trusted: Some(self.files.peer_trusted_ca_file.clone()?),
         })
     }
 }

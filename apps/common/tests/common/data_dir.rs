@@ -136,6 +136,35 @@ pub fn check_quorum_loss_is_recovered(
     });
 }
 
+/// Takes a backup, loses all disks, restores one replica, and lets a new replica join it.
+pub fn check_backup_is_restored(
+    binary: &'static str,
+    write: impl Fn(&Program, usize) -> Result<(), String>,
+    count: impl Fn(&Program) -> Result<usize, String>,
+) {
+    let cluster = Archived::new(binary, 1);
+    let original = cluster.serve_one(1, &[]);
+    eventually(|| write(&original, 1));
+    cluster.run(&["backup", "backup"]).unwrap();
+    eventually(|| write(&original, 2));
+    drop(original);
+
+    let restore = |flags: &[&str]| cluster.run_for(1, &[&["restore", "backup"], flags].concat());
+    assert!(restore(&[]).unwrap_err().contains("is not empty"));
+    cluster.wipe(1);
+    for flag in ["--dry-run", "--at=1h ago"] {
+        assert!(restore(&[flag]).unwrap_err().contains("need an archive"));
+    }
+    restore(&[]).unwrap();
+    let replicas = [
+        cluster.serve_one(1, &[]),
+        cluster.join(2, free_address(), &[]),
+    ];
+    for replica in &replicas {
+        eventually(|| count(replica).and_then(|n| ensure(n == 1, format!("{n} items"))));
+    }
+}
+
 fn remove_log(dir: &Path) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();

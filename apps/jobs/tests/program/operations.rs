@@ -4,10 +4,12 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write, read_to_string};
 use std::net::TcpStream;
+use std::time::Duration;
 
 use apps_common::Connector;
 
 use crate::common::archived::{Archived, eventually};
+use crate::common::data_dir::check_backup_is_restored;
 use crate::common::program::{Program, free_address};
 use crate::common::tls::{self, PEER, SERVER, connector, exchange};
 
@@ -277,19 +279,48 @@ fn incomplete_cluster_logs_the_missing_member_and_stops_on_sigterm() {
 }
 
 #[test]
+fn backup_is_restored() {
+    let write = |jobs: &Program, _| containing(jobs.exchange(PUT), "INSERTED");
+    let count = |jobs: &Program| {
+        let found = jobs.exchange("peek 1\r\npeek 2\r\nquit\r\n");
+        Ok(found
+            .lines()
+            .filter(|line| line.starts_with("FOUND"))
+            .count())
+    };
+    check_backup_is_restored(JOBS, write, count);
+}
+
+#[test]
+fn joining_replica_answers_probes_and_disconnects_clients() {
+    let cluster = cluster(2);
+    let jobs = cluster.serve_one(1, &[]);
+    let probe = |path, expected| {
+        let request = format!("GET {path} HTTP/1.0\r\n\r\n");
+        eventually(|| exchange(&Connector::default(), cluster.endpoint, &request, expected));
+    };
+    probe("/health", " 200 ");
+    probe("/ready", "needs all initial members");
+    containing(cluster.run(&["status"]).unwrap_err(), "only 0 of 2").unwrap();
+    let client = TcpStream::connect(jobs.address).unwrap();
+    client
+        .set_read_timeout(Some(Duration::from_secs(120)))
+        .unwrap();
+    assert_eq!(read_to_string(client).unwrap(), "");
+}
+
+#[test]
 fn metrics_cover_requests_disk_events_and_archive() {
-    let (cluster, address) = (cluster(1), free_address());
-    let jobs = cluster
-        .start(&[&format!("--listen-metrics={address}")])
-        .remove(0);
+    let cluster = cluster(1);
+    let jobs = cluster.start(&[]).remove(0);
     containing(jobs.exchange(&format!("nonsense\r\n{PUT}")), "INSERTED").unwrap();
-    let mut stream = TcpStream::connect(address).unwrap();
+    let mut stream = TcpStream::connect(cluster.endpoint).unwrap();
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
     let metrics = read_to_string(stream).unwrap();
     for name in [
         r#"jobs_request_duration_seconds_sum{request="put"}"#,
         r#"jobs_request_errors_total{code="UNKNOWN_COMMAND",request="other"}"#,
-        "jobs_fsync_duration_seconds_count",
+        "little_raft_fsync_duration_seconds_count",
         "jobs_disk_available_bytes",
         "little_raft_election_timeout_seconds",
         r#"little_raft_elections_total{cause="timeout"}"#,
@@ -301,6 +332,8 @@ fn metrics_cover_requests_disk_events_and_archive() {
             "{name}: {metrics}"
         );
     }
+    // Scripts search for this text, so it must not occur in the HELP line.
+    assert_eq!(metrics.matches("_is_leader 1").count(), 1, "{metrics}");
 }
 
 #[test]

@@ -29,6 +29,7 @@ fn lost_replicas_are_repaired_or_recovered() {
     };
     data_dir::check_running_replicas_are_repaired(LOGS, write, count);
     data_dir::check_quorum_loss_is_recovered(LOGS, write, count);
+    data_dir::check_backup_is_restored(LOGS, write, count);
 }
 
 #[test]

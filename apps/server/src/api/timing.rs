@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use apps_common::timing::check_cluster_timing;
 use littleraft::config::Timing as Timeouts;
+use littleraft_admin::check_cluster_timing;
 use littleraft_api::group::timing_server::Timing;
 use littleraft_api::group::{GetTimingRequest, SetTimingRequest, TimingResponse};
 use tonic::{Request, Response, Status};

@@ -7,8 +7,9 @@ use std::{env, thread};
 use apps_common::{ReplayError, ReplayedState};
 use clap::Args;
 use littleraft::raw::{RawStateMachine, Snapshot};
+use littleraft_admin::cli::WorkDir;
 use littleraft_archive::args::RecoveryTargetArgs;
-use littleraft_archive::{Archive, RecoveryTarget, WorkDir};
+use littleraft_archive::{Archive, RecoveryTarget};
 use littleraft_cli::progress;
 
 use crate::data_dir::store_file_in;

@@ -14,7 +14,8 @@ use apps_common::{ReplayError, RestoreMode};
 use clap::Args;
 use littleraft::membership::ReplicaId;
 use littleraft::raw::DurableStateMachine;
-use littleraft_archive::{Branch, Staging, TimelineId};
+use littleraft_admin::cli::Staging;
+use littleraft_archive::{Branch, TimelineId};
 use littleraft_tools::restore::{Restoration, restore_cluster};
 
 use super::bump::{self, BUMP, BUMP_MAX};

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use apps_common::{ArchiveHandle, RestoreCommand};
 use littleraft::{Builder, Replica};
-use littleraft_archive::Staging;
+use littleraft_admin::cli::Staging;
 
 use super::ServeError;
 use crate::api::Api;

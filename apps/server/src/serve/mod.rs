@@ -391,8 +391,8 @@ fn replica_config(config: &Config) -> ReplicaConfig {
 }
 
 fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring) -> Builder<M> {
-    let metrics = monitoring.metrics.clone();
     let builder = monitoring.recorder.attach(Replica::builder(config.id));
+    let builder = monitoring.metrics.attach(builder);
     let mut builder = joining::configure(config, replica_config(config), builder);
     if let Some(tls) = &config.peer_tls {
         builder = builder.tls(tls.clone());
@@ -408,7 +408,6 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
         .data_dir(&config.data_dir)
         .state_dir(state_dir(&config.data_dir))
         .timing(timing)
-        .observer(move |event| metrics.on_event(event))
 }
 
 fn known(config: &Config) -> BTreeMap<u64, MemberAttributes> {

@@ -3,12 +3,12 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use apps_common::{NotReady, probe_readiness};
 use axum::body::to_bytes;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use littleraft_admin::{NotReady, probe_readiness};
 
 use crate::failure::Failure;
 use crate::http::api::Api;
@@ -17,9 +17,6 @@ use crate::sync::lock;
 
 /// Returns 200 if this replica can serve a request now, and 503 otherwise.
 pub async fn health(State(api): State<Arc<Api>>) -> Response {
-    if let Some(reason) = NotReady::of_repair(&api.service.replica.status()) {
-        return (StatusCode::SERVICE_UNAVAILABLE, reason.to_string()).into_response();
-    }
     match probe_readiness(|| api.service.replica.status(), || probe(&api)).await {
         Ok(()) => "OK".into_response(),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason.to_string()).into_response(),
@@ -38,7 +35,7 @@ pub async fn reject_during_repair(
         return next.run(request).await;
     }
     api.service.metrics.count_error("other", "503");
-    let reason = NotReady::of_repair(&replica.status());
+    let reason = NotReady::of_wait(&replica.status());
     let reason = reason.map_or_else(|| "repair in progress".into(), |it| it.to_string());
     Failure::no_leader(reason).into_response()
 }

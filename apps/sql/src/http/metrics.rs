@@ -21,9 +21,7 @@ pub async fn metrics(State(api): State<Arc<Api>>) -> Result<Response, Failure> {
 
 fn scrape(api: &Api) -> Scrape {
     let service = &api.service;
-    let scrape = service
-        .metrics
-        .scrape("sql", &service.replica, &service.archiving);
+    let scrape = service.metrics.scrape();
     scrape.counter(
         "commits_total",
         "Total number of changes committed through this replica, each with one or more \

@@ -41,7 +41,7 @@ mod v1_tests;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use apps_common::{Metrics, announce_port};
+use apps_common::Metrics;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
@@ -49,6 +49,7 @@ use axum::http::header::CONTENT_SECURITY_POLICY;
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::response::{Html, IntoResponse};
 use axum::routing::{delete, get, post};
+use littleraft_admin::announce_port;
 use tokio::sync::Semaphore;
 
 use crate::http::access::{for_database, for_operator};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apps_common::{Connector, HTTP_TIMEOUT, announced_address};
+use apps_common::{Connector, HTTP_TIMEOUT};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
@@ -11,6 +11,7 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use littleraft::membership::ReplicaId;
+use littleraft_admin::announced_address;
 use thiserror::Error;
 
 use crate::service::Service;

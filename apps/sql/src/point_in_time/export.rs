@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::path::{self, PathBuf};
 
-use littleraft_archive::WorkDir;
+use littleraft_admin::cli::WorkDir;
 use littleraft_archive::args::RecoveryTargetArgs;
 
 use super::ArchivedDatabase;

@@ -15,6 +15,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use apps_common::{ReplayError, ReplayedState, Restorable};
+use littleraft_admin::cli::{self, RestoreArgs};
 use littleraft_archive::time::Utc;
 use littleraft_archive::{Archive, RecoveryTarget};
 use tempfile::NamedTempFile;
@@ -72,6 +73,10 @@ impl Restorable for Machine {
 
     fn create(dir: &Path) -> io::Result<Self> {
         Self::open(dir).map_err(io::Error::other)
+    }
+
+    fn restore_backup(args: &RestoreArgs) -> Result<(), cli::Error> {
+        args.run_durable(Self::create)
     }
 
     fn check(&self) -> io::Result<()> {

@@ -40,6 +40,7 @@ fn lost_replicas_are_repaired_or_recovered() {
     };
     data_dir::check_running_replicas_are_repaired(SQL, write, count);
     data_dir::check_quorum_loss_is_recovered(SQL, write, count);
+    data_dir::check_backup_is_restored(SQL, write, count);
 }
 
 #[test]

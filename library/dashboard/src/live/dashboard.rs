@@ -1,7 +1,5 @@
 //! The public entry point.
 
-use std::io;
-use std::net::{TcpListener, ToSocketAddrs};
 use std::sync::Arc;
 
 use axum::Router;
@@ -14,7 +12,7 @@ use super::merge::{FixedPeers, Merger, Peers};
 use super::recorder::Recorder;
 
 /// The settings of a dashboard. See the [crate documentation](crate) for an example.
-#[must_use = "a dashboard does nothing until `serve` or `attach` is called"]
+#[must_use = "a dashboard does nothing until `attach` or `router` is called"]
 pub struct Dashboard {
     peers: Arc<dyn Peers>,
     hosts: Vec<String>,
@@ -80,28 +78,6 @@ impl Dashboard {
         self.mode = Mode::Demo { url, max_replicas };
         self.demo_routes = routes;
         self
-    }
-
-    /// Serves the dashboard of the replica that `builder` starts at `address`, on a thread of its
-    /// own. Other [observers](Builder::observer) still receive all events. The port is closed
-    /// shortly after the replica has stopped.
-    ///
-    /// # Errors
-    /// Returns an error if the address cannot be bound.
-    ///
-    /// # Panics
-    /// Panics if a thread cannot be created.
-    pub fn serve<M: RawStateMachine>(
-        self,
-        builder: Builder<M>,
-        address: impl ToSocketAddrs,
-    ) -> io::Result<Builder<M>> {
-        let listener = TcpListener::bind(address)?;
-        let recorder = Recorder::default();
-        let router = self.router(Some(&recorder));
-        let attached = recorder.attach(builder);
-        http::spawn_server(listener, router, async move { recorder.stopped().await })?;
-        Ok(attached)
     }
 
     /// Returns a router with the dashboard of the replica that `builder` starts. Other

@@ -16,7 +16,6 @@ use littleraft::Builder;
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
-use tokio::sync::watch;
 
 use super::clock::{now, timestamp};
 use super::events::page_event;
@@ -35,9 +34,8 @@ const SYNCS_MAX: usize = 4096;
 
 /// The recent history of one replica. Clones share it.
 ///
-/// [`Dashboard::serve`](crate::Dashboard::serve) and [`attach`](crate::Dashboard::attach) create
-/// their own recorder. Use this type directly to create the [router](crate::Dashboard::router)
-/// after the replica has started.
+/// [`Dashboard::attach`](crate::Dashboard::attach) creates its own recorder. Use this type directly
+/// to create the [router](crate::Dashboard::router) after the replica has started.
 #[derive(Clone)]
 pub struct Recorder(Arc<Shared>);
 
@@ -51,7 +49,6 @@ struct Shared {
     reports: Feed<Report>,
     queued: Mutex<Queued>,
     archive_behind_since: Mutex<Option<SystemTime>>,
-    is_stopped: watch::Sender<bool>,
 }
 
 /// The observations since the last sample.
@@ -69,7 +66,6 @@ impl Default for Recorder {
             reports: Feed::new(HISTORY_MAX),
             queued: Mutex::default(),
             archive_behind_since: Mutex::default(),
-            is_stopped: watch::Sender::new(false),
         }))
     }
 }
@@ -85,7 +81,6 @@ impl Recorder {
         thread::spawn(move || {
             shared.sample_until_stopped(status, &wakeups);
             shared.reports.close();
-            shared.is_stopped.send_replace(true);
         });
         let shared = Arc::clone(&self.0);
         builder.observer(move |event| {
@@ -115,17 +110,6 @@ impl Recorder {
     pub(super) fn batches(&self) -> impl Stream<Item = Vec<Arc<Report>>> + Send + use<> {
         let (history, future) = self.0.reports.subscribe();
         stream::iter([history]).chain(future.map(|report| vec![report]))
-    }
-
-    /// Waits until the replica has stopped, or its builder was dropped.
-    pub(super) async fn stopped(&self) {
-        drop(
-            self.0
-                .is_stopped
-                .subscribe()
-                .wait_for(|stopped| *stopped)
-                .await,
-        );
     }
 }
 

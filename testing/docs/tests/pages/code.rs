@@ -38,7 +38,7 @@ fn doc_comments() -> String {
     let crates = [
         "library/littleraft/src",
         "library/tools/src",
-        "library/dashboard/src",
+        "library/admin/src",
     ];
     let code = sources(&crates, "rs");
     let lines = code.lines().map(str::trim);

@@ -2,7 +2,6 @@
 
 mod files;
 mod guard;
-mod server;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,7 +18,6 @@ use serde::Serialize;
 use tokio::sync::Semaphore;
 
 pub use self::guard::guard;
-pub use self::server::spawn_server;
 
 use super::merge::{Merge, Merger};
 use super::recorder::Recorder;

@@ -1,0 +1,61 @@
+# Prometheus alerting rules for any service with an admin endpoint. Scrape each cluster as one job.
+groups:
+  - name: little-raft
+    rules:
+      - alert: LittleRaftNoLeader
+        expr: little_raft_has_leader == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no leader; run `littleraft-admin status`"
+      # The second condition selects the jobs of Little Raft services, whatever their names.
+      - alert: LittleRaftMemberDown
+        expr: up == 0 and on (job) last_over_time(little_raft_term[1d])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is down; another failure may cause a loss of quorum"
+      - alert: LittleRaftNotVoter
+        expr: little_raft_is_voter == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is not a voter; its /ready gives the reason"
+      # Leadership transfers are excluded, because a rolling restart causes them.
+      - alert: LittleRaftFrequentElections
+        expr: sum by (job) (increase(little_raft_elections_total{cause!="transfer"}[15m])) > 4
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has frequent elections; check disk latency, the network and CPU load"
+      - alert: LittleRaftSlowDisk
+        expr: histogram_quantile(0.99, rate(little_raft_fsync_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "p99 fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+      - alert: LittleRaftFailedProposals
+        expr: >-
+          sum by (job, instance) (rate(little_raft_proposals_total{outcome="failed"}[5m]))
+          / sum by (job, instance) (rate(little_raft_proposals_total[5m])) > 0.05
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of proposals on {{ $labels.instance }} are failing"
+      - alert: LittleRaftStateMachineFailing
+        expr: little_raft_is_apply_paused == 1 or little_raft_is_snapshot_failing == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot apply a command or take a snapshot; check its log"
+      - alert: LittleRaftDivergence
+        expr: little_raft_has_digest_mismatch == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The state of {{ $labels.instance }} has diverged from another member's; check its log"
+      # Most repairs finish between two scrapes, so the alert stays active for an hour.
+      - alert: LittleRaftRepair
+        expr: time() - little_raft_last_repair_timestamp_seconds < 3600 or little_raft_is_repairing == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} started a repair of lost or corrupt data; check its log and its disk"

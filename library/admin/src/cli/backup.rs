@@ -1,0 +1,60 @@
+//! The `backup` command.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{self, Path};
+
+use futures_util::StreamExt;
+use littleraft::disk::{Disk, RealDisk};
+use littleraft_tools::backup::Backup;
+use serde_json::json;
+use tempfile::NamedTempFile;
+use tokio::time::timeout;
+
+use super::Error;
+use super::client::Client;
+use super::output::{Output, progress};
+use super::work_dir::WorkDir;
+use crate::http::lost;
+use crate::protocol::STALL_TIMEOUT;
+
+/// Downloads a backup, and moves it to `path` once it is durable and verified.
+pub(super) async fn save(client: &Client, path: &Path, output: Output) -> Result<(), Error> {
+    let dir = path::absolute(path)?.with_file_name("");
+    let scratch = WorkDir::temporary(&dir)?;
+    let mut file = NamedTempFile::new_in(scratch.path())?;
+    download(client, &mut file).await?;
+    file.as_file().sync_all()?;
+    let backup = verify(file.path()).map_err(unusable(path))?;
+    fs::rename(file.path(), path)?;
+    RealDisk.sync_dir(&dir)?;
+
+    let (cluster, index) = (format!("{:x}", backup.cluster()), backup.position().index);
+    let bytes = file.as_file().metadata()?.len();
+    let text = format!(
+        "saved cluster {cluster} at index {index} in {} ({bytes} bytes)",
+        path.display()
+    );
+    let json = json!({"cluster": cluster, "index": index, "bytes": bytes});
+    output.print(json, text)
+}
+
+async fn download(client: &Client, out: &mut impl Write) -> Result<(), Error> {
+    let progress = progress("downloading");
+    let mut chunks = client.open("/backup", None).await?.into_data_stream();
+    while let Some(chunk) = timeout(STALL_TIMEOUT, chunks.next()).await.map_err(lost)? {
+        let chunk = chunk.map_err(|error| Error::Download(lost(error)))?;
+        out.write_all(&chunk)?;
+        progress.inc(chunk.len() as u64);
+    }
+    Ok(())
+}
+
+pub(super) fn verify(path: &Path) -> io::Result<Backup> {
+    Backup::verify(progress("verifying").wrap_read(File::open(path)?))
+}
+
+pub(super) fn unusable(path: &Path) -> impl FnOnce(io::Error) -> Error {
+    let path = path.into();
+    |source| Error::Backup { path, source }
+}

@@ -1,0 +1,218 @@
+//! The connection from a command to the admin endpoints of its cluster.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use axum::body::Body;
+use futures_util::future::join_all;
+use littleraft::config::Tls;
+use littleraft::membership::Member;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Error;
+use crate::announce::announced_address;
+use crate::http::{Http, RequestError, lost, read};
+use crate::protocol::{CHANGE_TIMEOUT, PORT_NAME, RESPONSE_TIMEOUT, Report};
+use crate::tokens::read_tokens;
+
+/// The time after which a replica that has not sent its status is considered unreachable.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The backoff after a request that had no effect.
+const BACKOFF: Duration = Duration::from_millis(100);
+
+/// The flags that select a cluster.
+#[derive(clap::Args, Clone, Debug)]
+pub struct Target {
+    /// Admin addresses of one or more replicas. Append the path of an endpoint that is nested in a
+    /// router
+    #[arg(long, global = true, env = "LITTLE_RAFT_ENDPOINTS")]
+    #[arg(value_name = "HOST:PORT", value_delimiter = ',')]
+    endpoints: Vec<String>,
+    /// File whose first line is the replicas' admin token
+    #[arg(long, global = true, env = "LITTLE_RAFT_ADMIN_TOKEN_FILE")]
+    admin_token_file: Option<PathBuf>,
+    /// The certificates.
+    #[command(flatten)]
+    pub tls: TlsArgs,
+}
+
+/// The flags for mutual TLS with replicas.
+#[derive(clap::Args, Clone, Debug, Default)]
+pub struct TlsArgs {
+    /// Certificate chain to present to replicas (PEM)
+    #[arg(long, global = true, env = "LITTLE_RAFT_PEER_CERT_FILE")]
+    #[arg(requires_all = ["peer_key_file", "peer_trusted_ca_file"], help_heading = "TLS")]
+    pub peer_cert_file: Option<PathBuf>,
+    /// Private key for --peer-cert-file (PEM)
+    #[arg(long, global = true, env = "LITTLE_RAFT_PEER_KEY_FILE")]
+    #[arg(requires = "peer_cert_file", help_heading = "TLS")]
+    pub peer_key_file: Option<PathBuf>,
+    /// CA certificates (PEM). Replicas and administrative commands must present a certificate
+    /// signed by one of them
+    #[arg(long, global = true, env = "LITTLE_RAFT_PEER_TRUSTED_CA_FILE")]
+    #[arg(requires = "peer_cert_file", help_heading = "TLS")]
+    pub peer_trusted_ca_file: Option<PathBuf>,
+}
+
+impl TlsArgs {
+    fn tls(&self) -> Option<Tls> {
+        let (own, key) = self
+            .peer_cert_file
+            .as_ref()
+            .zip(self.peer_key_file.as_ref())?;
+        let authorities = self.peer_trusted_ca_file.as_ref()?;
+        Some(Tls::from_files(own, key, authorities))
+    }
+}
+
+impl Target {
+    /// Requests the status of all endpoints, and chooses the healthiest replica for later requests.
+    /// A wrong address or credential is thus reported without retries.
+    ///
+    /// # Errors
+    /// Returns an error if the token cannot be read, or no endpoint returns its status.
+    pub async fn connect(&self) -> Result<Client, Error> {
+        self.connect_with(self.tls.tls()).await
+    }
+
+    /// Like [`connect`](Self::connect), with your own TLS configuration instead of the flags.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`connect`](Self::connect).
+    pub async fn connect_with(&self, tls: Option<Tls>) -> Result<Client, Error> {
+        let tokens = self.admin_token_file.as_ref().map(read_tokens);
+        let token = tokens.transpose()?.into_iter().flatten().next();
+        let http = Http { tls, token };
+        let addresses = self.endpoints.iter();
+        let probes = addresses.map(|address| Endpoint::probe(&http, address));
+        let (mut endpoints, mut errors) = (Vec::new(), Vec::new());
+        for probed in join_all(probes).await {
+            match probed {
+                Ok(endpoint) => endpoints.push(endpoint),
+                Err(error) => errors.push(error),
+            }
+        }
+        endpoints.sort_by_key(|Endpoint { report, .. }| {
+            let has_problem = report.problem.is_some();
+            (report.leader.is_none(), report.is_witness, has_problem)
+        });
+        match (&endpoints[..], &errors[..]) {
+            ([], []) => Err(Error::NoEndpoints),
+            ([], _) => Err(Error::Unreachable(errors)),
+            _ => Ok(Client { http, endpoints }),
+        }
+    }
+}
+
+/// An endpoint that has responded, and its status at that time.
+#[derive(Clone, Debug)]
+struct Endpoint {
+    address: String,
+    report: Report,
+}
+
+impl Endpoint {
+    async fn probe(http: &Http, address: &str) -> Result<Self, String> {
+        let request = async { parse(http.open(address, "/status", None).await?).await };
+        let report = timeout(STATUS_TIMEOUT, request).await.map_err(lost);
+        let report = report.and_then(|report| report);
+        Ok(Self {
+            address: address.into(),
+            report: report.map_err(|error| format!("{address}: {error}"))?,
+        })
+    }
+}
+
+/// A client for the admin endpoints of a cluster.
+pub struct Client {
+    http: Http,
+    /// Never empty. The first one receives the requests.
+    endpoints: Vec<Endpoint>,
+}
+
+impl Client {
+    /// Sends `body` as JSON, and retries for up to 30 seconds while the request has no effect. Use
+    /// it for [your own routes](crate::Admin::routes).
+    ///
+    /// # Errors
+    /// Returns an error if the request is rejected or times out, or if its outcome is unknown.
+    pub async fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, Error> {
+        let body = serde_json::to_string(body).map_err(std::io::Error::from)?;
+        match async { parse(self.open(path, Some(body)).await?).await }.await {
+            Err(RequestError::Lost(reason)) => Err(Error::Unknown(reason)),
+            result => Ok(result?),
+        }
+    }
+
+    /// Returns the replica's status when the client connected.
+    pub(super) fn report(&self) -> &Report {
+        &self.endpoints[0].report
+    }
+
+    /// Returns the replica's status once it includes all committed membership changes.
+    pub(super) async fn current_report(&self) -> Result<Report, RequestError> {
+        parse(self.open("/members", None).await?).await
+    }
+
+    /// Connects to a member of this replica's cluster, at one of the given endpoints or else at the
+    /// admin port that it has announced.
+    pub(super) async fn connect_to(&self, member: &Member) -> Result<Self, String> {
+        let is_member = |Endpoint { report, .. }: &Endpoint| {
+            // A replica that is joining has no cluster yet.
+            let clusters = [report.cluster, self.report().cluster];
+            report.id == member.id && (clusters[0] == clusters[1] || clusters.contains(&0))
+        };
+        let endpoint = match self.endpoints.iter().find(|endpoint| is_member(endpoint)) {
+            Some(endpoint) => endpoint.clone(),
+            None => {
+                let address = announced_address(member, PORT_NAME)
+                    .ok_or("unreachable: no admin port is known; check --endpoints")?;
+                let probed = Endpoint::probe(&self.http, &address).await;
+                probed.map_err(|error| format!("unreachable: {error}"))?
+            }
+        };
+        if !is_member(&endpoint) {
+            return Err("a different replica is at this address".into());
+        }
+        Ok(Self {
+            http: self.http.clone(),
+            endpoints: vec![endpoint],
+        })
+    }
+
+    /// Sends a request until it has an effect or its time is over, and returns the response body.
+    pub(super) async fn open(
+        &self,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<Body, RequestError> {
+        let (deadline, address) = (Instant::now() + CHANGE_TIMEOUT, &self.endpoints[0].address);
+        loop {
+            let response = self.http.open(address, path, body.clone());
+            match timeout(RESPONSE_TIMEOUT, response).await.map_err(lost)? {
+                Err(RequestError::Unavailable(_)) if Instant::now() < deadline => {
+                    sleep(BACKOFF).await;
+                }
+                result => return result,
+            }
+        }
+    }
+}
+
+async fn parse<T: DeserializeOwned>(body: Body) -> Result<T, RequestError> {
+    let bytes = timeout(RESPONSE_TIMEOUT, read(body)).await.map_err(lost)?;
+    serde_json::from_slice(&bytes?).map_err(lost)
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,145 @@
+//! The `member` commands.
+
+use littleraft::membership::{Member, ReplicaId, Role};
+use serde_json::{Value, json};
+
+use super::Error;
+use super::client::Client;
+use super::output::{Output, table};
+use crate::protocol::Change;
+
+/// The subcommands of `member`.
+#[derive(clap::Subcommand, Clone, Debug)]
+#[non_exhaustive]
+pub enum MemberCommand {
+    /// List the members
+    List,
+    /// Add a replica before it is started. It becomes a voter once it has caught up
+    Add(MemberArg),
+    /// Remove a replica permanently, which also stops it
+    Remove {
+        /// ID of the replica
+        id: u64,
+    },
+    /// Add a replica before it is started, and remove another once the new one has caught up
+    Replace {
+        /// ID of the replica to remove
+        old: u64,
+        /// The new replica.
+        #[command(flatten)]
+        new: MemberArg,
+    },
+    /// Record the new peer address of a replica that has moved
+    Update(MemberArg),
+    /// Set a replica's priority. The healthy voter with the highest priority becomes the leader
+    SetPriority {
+        /// ID of the replica
+        id: u64,
+        /// New priority, which is 0 initially
+        priority: u32,
+    },
+}
+
+/// The argument that describes a replica.
+#[derive(clap::Args, Clone, Debug)]
+pub struct MemberArg {
+    /// ID and peer address of the replica, such as 4=10.0.0.4:7000
+    #[arg(value_name = "ID=HOST:PORT", value_parser = parse_member)]
+    member: (u64, String),
+}
+
+/// Parses `ID=HOST:PORT`, as a clap value parser.
+///
+/// # Errors
+/// Returns a message if the text has another form.
+pub fn parse_member(text: &str) -> Result<(u64, String), String> {
+    let (id, address) = text.split_once('=').ok_or("expected ID=HOST:PORT")?;
+    match id.parse() {
+        Ok(id @ 1..) => Ok((id, address.to_owned())),
+        _ => Err(format!("invalid replica ID {id:?}")),
+    }
+}
+
+impl MemberCommand {
+    pub(super) async fn run(&self, client: &Client, output: Output) -> Result<(), Error> {
+        let members: Vec<Member> = match self.clone().into_change() {
+            None => client.current_report().await?.members,
+            Some(change @ Change::Remove { id }) => {
+                let other = avoid(client, ReplicaId(id)).await;
+                let client = other.as_ref().unwrap_or(client);
+                client.post("/members", &change).await?
+            }
+            Some(change) => client.post("/members", &change).await?,
+        };
+        let rows = Vec::from_iter(members.iter().map(describe));
+        let text = match self {
+            Self::List => table(&["id", "address", "role", "priority"], &rows),
+            Self::Add(new) => new.next_step(&members),
+            Self::Remove { id } => format!("removed replica {id}"),
+            Self::Replace { old, new } => format!(
+                "{}\nReplica {old} is removed once the new one has caught up.",
+                new.next_step(&members)
+            ),
+            Self::Update(MemberArg { member }) => {
+                format!("set the address of replica {} to {}", member.0, member.1)
+            }
+            Self::SetPriority { id, priority } => {
+                format!("set the priority of replica {id} to {priority}")
+            }
+        };
+        output.print(json!({"members": rows}), text)
+    }
+
+    fn into_change(self) -> Option<Change> {
+        Some(match self {
+            Self::List => return None,
+            Self::Add(MemberArg {
+                member: (id, address),
+            }) => Change::Add { id, address },
+            Self::Remove { id } => Change::Remove { id },
+            Self::Replace { old, new } => {
+                let (id, address) = new.member;
+                Change::Replace { old, id, address }
+            }
+            Self::Update(MemberArg {
+                member: (id, address),
+            }) => Change::Update { id, address },
+            Self::SetPriority { id, priority } => Change::SetPriority { id, priority },
+        })
+    }
+}
+
+impl MemberArg {
+    fn next_step(&self, members: &[Member]) -> String {
+        let (id, address) = &self.member;
+        let voters = members.iter().filter(|old| old.role == Some(Role::Voter));
+        let join = Vec::from_iter(voters.map(|voter| voter.address.as_str())).join(",");
+        format!(
+            "added replica {id}; start it at {address} with an empty data directory, and let it \
+             join {join}"
+        )
+    }
+}
+
+/// Returns the row of a member in a table.
+pub(super) fn describe(member: &Member) -> Value {
+    let role = match member.role {
+        Some(Role::Voter) if member.witness => "witness",
+        Some(Role::Voter) => "voter",
+        _ => "learner",
+    };
+    json!({"id": member.id, "address": member.address, "role": role, "priority": member.priority})
+}
+
+/// Returns a client for another replica if `client` uses `removed`, because a removed replica may
+/// exit before it has responded.
+async fn avoid(client: &Client, removed: ReplicaId) -> Option<Client> {
+    let report = Some(client.report()).filter(|report| report.id == removed)?;
+    for member in report.members.iter().filter(|member| member.id != removed) {
+        match client.connect_to(member).await {
+            Ok(other) if other.report().leader.is_some() => return Some(other),
+            _ => {}
+        }
+    }
+    None
+}

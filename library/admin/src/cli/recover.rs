@@ -1,0 +1,163 @@
+//! The `recover` command, which makes one surviving replica the only member of a new cluster.
+//!
+//! Its texts are public for binaries that have a `recover` command of their own.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use littleraft::membership::{Member, ReplicaId};
+use littleraft::raw::LogId;
+use littleraft_tools::recover::{Recovered, Recovery, Survivor, inspect_cluster, recover_cluster};
+use littleraft_tools::{RecoverError, preserve_owner};
+use serde_json::json;
+
+use super::output::Output;
+use super::{Error, STATE_DIR};
+
+/// How to grow a cluster from its only member.
+pub(super) const NEXT_STEPS: &str = "\
+    1. Start this replica.\n\
+    2. Add the others with `member add`, and start them with empty data directories.\n\
+    3. Give this replica `join` or the full member list, unless it already has one. If its \
+    settings list only itself, it could found a second cluster after losing its volume.";
+
+/// The arguments of `recover`.
+#[derive(clap::Args, Clone, Debug)]
+pub struct RecoverArgs {
+    /// Data directory of a stopped member
+    #[arg(long)]
+    data_dir: PathBuf,
+    /// Directory of its durable state machine, if this binary can open one [default: DATA_DIR/state]
+    #[arg(long)]
+    state_dir: Option<PathBuf>,
+    /// Perform the recovery instead of describing it. Entries that were stored only on the other
+    /// members are lost, and those members cannot rejoin
+    #[arg(long)]
+    accept_data_loss: bool,
+    #[command(flatten)]
+    output: Output,
+}
+
+impl RecoverArgs {
+    /// `add_state` passes the state machine in the given directory to the recovery.
+    pub(super) fn run(
+        &self,
+        add_state: impl FnOnce(Recovery, &Path) -> io::Result<Recovery>,
+    ) -> Result<(), Error> {
+        let dir = &self.data_dir;
+        let survivor = inspect_cluster(dir)?;
+        if survivor.membership.is_witness(survivor.replica) {
+            let (replica, dir) = (survivor.replica, dir.clone());
+            return Err(RecoverError::Witness { replica, dir }.into());
+        }
+        let mut text = describe_survivor(&survivor, dir, |id| id.to_string());
+        let mut cluster = survivor.cluster;
+        if self.accept_data_loss {
+            let state_dir = self.state_dir.clone().unwrap_or(dir.join(STATE_DIR));
+            let recovered = preserve_owner(dir, || {
+                let recovery = add_state(Recovery::accept_data_loss(), &state_dir)?;
+                Ok::<_, Error>(recover_cluster(dir, &recovery)?)
+            })?;
+            text += &describe_recovery(&recovered);
+            cluster = recovered.cluster;
+        } else {
+            let command = format!("recover --data-dir {}", dir.display());
+            text += &describe_consequences(&survivor, &command, "");
+        }
+        let json = json!({
+            "cluster": format!("{cluster:x}"),
+            "id": survivor.replica,
+            "last_term": survivor.last.term,
+            "last_index": survivor.last.index,
+            "is_recovered": self.accept_data_loss,
+        });
+        self.output.print(json, text)
+    }
+}
+
+/// Describes the log and the membership of the stopped replica in `dir`. `format_id` displays a
+/// replica id.
+pub fn describe_survivor(
+    survivor: &Survivor,
+    dir: &Path,
+    format_id: fn(ReplicaId) -> String,
+) -> String {
+    let Survivor {
+        replica,
+        cluster,
+        term,
+        last,
+        committed,
+        ..
+    } = survivor;
+    let replica = format_id(*replica);
+    let snapshot = survivor.snapshot.map(place);
+    let snapshot = snapshot.unwrap_or_else(|| "none".into());
+    let torn = if survivor.is_torn {
+        ", followed by a torn write that was never acknowledged"
+    } else {
+        ""
+    };
+    let members = survivor.membership.members.iter();
+    let members: Vec<String> = members
+        .map(|entry| member(entry, survivor, format_id))
+        .collect();
+    format!(
+        "replica {replica} in {}, of cluster {cluster:x}\n  \
+           log:        ends at {}{torn}; latest term is {term}\n  \
+           committed:  up to index {committed} or later\n  \
+           snapshot:   {snapshot}\n  \
+           members:    {}\n",
+        dir.display(),
+        place(*last),
+        members.join("\n              "),
+    )
+}
+
+/// Describes what `command` does if it is run with `--accept-data-loss`. `more` contains additional
+/// list items, each of which ends with a newline.
+pub fn describe_consequences(survivor: &Survivor, command: &str, more: &str) -> String {
+    let last = survivor.last;
+    let unsure = match last.index - survivor.committed {
+        0 => String::new(),
+        1 => format!(
+            "- entry {} may never have been committed, but will be applied\n",
+            last.index
+        ),
+        _ => format!(
+            "- entries {} to {} may never have been committed, but will be applied\n",
+            survivor.committed + 1,
+            last.index
+        ),
+    };
+    format!(
+        "{command} --accept-data-loss makes it the only member of a new cluster:\n\
+         - entries on other members after {} are lost, even if they were acknowledged\n\
+         {unsure}{more}\
+         - the other members cannot rejoin: stop them permanently, and move their data \
+         directories aside before adding them again\n\
+         If several members survived, recover only the one whose log ends with the highest term, \
+         and then the highest index.\n\
+         Nothing was changed yet.\n",
+        place(last),
+    )
+}
+
+/// Describes the result of a recovery, and the next steps.
+pub fn describe_recovery(recovered: &Recovered) -> String {
+    let (id, cluster) = (recovered.member.id, recovered.cluster);
+    format!("recovered: replica {id} is the only member of cluster {cluster:x}\n{NEXT_STEPS}\n")
+}
+
+fn place(position: LogId) -> String {
+    format!("index {} of term {}", position.index, position.term)
+}
+
+fn member(member: &Member, survivor: &Survivor, format_id: fn(ReplicaId) -> String) -> String {
+    let own = match (member.id == survivor.replica, member.witness) {
+        (true, _) => " (this member)",
+        (false, true) => " (witness)",
+        (false, false) => "",
+    };
+    format!("{} {}{own}", format_id(member.id), member.address)
+}

@@ -1,0 +1,57 @@
+//! The `status` command, which also works without a quorum.
+
+use futures_util::future::join_all;
+use littleraft::membership::Member;
+use serde_json::{Value, json};
+
+use super::Error;
+use super::client::Client;
+use super::member::describe;
+use super::output::{Output, table};
+
+const HEALTHY: &str = "ok";
+
+pub(super) async fn print(client: &Client, output: Output) -> Result<(), Error> {
+    let report = client.report();
+    let mut rows = join_all(report.members.iter().map(|member| row(client, member))).await;
+    if rows.is_empty() {
+        // A replica that is starting or joining may have no members yet.
+        rows.push(json!({"id": report.id, "health": report.problem}));
+    }
+    let columns = [
+        "id",
+        "address",
+        "role",
+        "term",
+        "committed",
+        "applied",
+        "health",
+    ];
+    let cluster = format!("{:x}", report.cluster);
+    let json = json!({"cluster": cluster, "members": rows});
+    output.print(json, table(&columns, &rows))?;
+    let healthy = rows.iter().filter(|row| row["health"] == HEALTHY).count();
+    let total = rows.len();
+    if healthy < total {
+        return Err(Error::Unhealthy { healthy, total });
+    }
+    Ok(())
+}
+
+async fn row(client: &Client, member: &Member) -> Value {
+    let mut row = describe(member);
+    match client.connect_to(member).await {
+        Ok(client) => {
+            let report = client.report();
+            if report.leader == Some(member.id) {
+                row["role"] = "leader".into();
+            }
+            row["term"] = report.term.into();
+            row["committed"] = report.committed.into();
+            row["applied"] = report.applied.into();
+            row["health"] = report.problem.as_deref().unwrap_or(HEALTHY).into();
+        }
+        Err(reason) => row["health"] = reason.into(),
+    }
+    row
+}

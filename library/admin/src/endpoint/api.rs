@@ -1,0 +1,144 @@
+//! The routes that report and change the members, the leader and the timeouts.
+
+use std::fmt::Display;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use littleraft::Replica;
+use littleraft::config::Timing;
+use littleraft::error::{
+    ChangeError, MembersError, ProposeError, ReadError, TransferError, Unavailable,
+};
+use littleraft::membership::{Member, MemberChange, ReplicaId};
+use littleraft::raw::RawStateMachine;
+use littleraft::request::WeakReplica;
+
+use crate::protocol::{CHANGE_TIMEOUT, Change, Report};
+use crate::ready::read_barrier;
+use crate::timing::check_cluster_timing;
+
+type ApiResult<T> = Result<Json<T>, ApiError>;
+
+pub(super) fn routes<M: RawStateMachine>(replica: WeakReplica<M>) -> Router {
+    Router::new()
+        .route("/status", get(status))
+        .route("/members", get(current_status).post(change_members))
+        .route("/leader", post(move_leader))
+        .route("/timing", post(set_timing))
+        .with_state(replica)
+}
+
+/// The response to a failed administrative request. [Your own routes](super::Admin::routes) can
+/// return it too.
+#[derive(Debug)]
+pub struct ApiError(StatusCode, String);
+
+impl ApiError {
+    /// The request had no effect, so the command-line tool retries it. The status code is 503.
+    pub fn unavailable(reason: impl Display) -> Self {
+        Self(StatusCode::SERVICE_UNAVAILABLE, reason.to_string())
+    }
+
+    /// The request was rejected, or its outcome is unknown. The status code is 409.
+    pub fn failed(reason: impl Display) -> Self {
+        Self(StatusCode::CONFLICT, reason.to_string())
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        (self.0, self.1).into_response()
+    }
+}
+
+impl From<MembersError> for ApiError {
+    fn from(error: MembersError) -> Self {
+        match error {
+            MembersError::Unavailable(Unavailable::DiskFull | Unavailable::ApplyPaused) => {
+                Self::failed(error)
+            }
+            MembersError::Unavailable(_) | MembersError::Rejected(ChangeError::Unconfirmed) => {
+                Self::unavailable(error)
+            }
+            _ => Self::failed(error),
+        }
+    }
+}
+
+impl From<ProposeError> for ApiError {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::Unavailable(_) => Self::unavailable(error),
+            _ => Self::failed(error),
+        }
+    }
+}
+
+impl From<ReadError> for ApiError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Unavailable(_) => Self::unavailable(error),
+            _ => Self::failed(error),
+        }
+    }
+}
+
+pub(super) fn running<M: RawStateMachine>(
+    replica: &WeakReplica<M>,
+) -> Result<Replica<M>, ApiError> {
+    let replica = replica.upgrade();
+    replica.ok_or_else(|| ApiError::unavailable("the replica is not running"))
+}
+
+async fn status<M: RawStateMachine>(State(replica): State<WeakReplica<M>>) -> ApiResult<Report> {
+    Ok(Json(Report::new(&running(&replica)?.status())))
+}
+
+/// Returns the status once it includes all committed membership changes. A witness may lag.
+async fn current_status<M: RawStateMachine>(replica: State<WeakReplica<M>>) -> ApiResult<Report> {
+    let barrier = read_barrier(&running(&replica)?);
+    barrier.await?;
+    status(replica).await
+}
+
+async fn change_members<M: RawStateMachine>(
+    State(replica): State<WeakReplica<M>>,
+    Json(change): Json<Change>,
+) -> ApiResult<Vec<Member>> {
+    let change = match change {
+        Change::Add { id, address } => MemberChange::new().add(id, address),
+        Change::Replace { old, id, address } => MemberChange::new().replace(old, id, address),
+        Change::Remove { id } => MemberChange::new().remove(id),
+        Change::Update { id, address } => MemberChange::new().set_address(id, address),
+        Change::SetPriority { id, priority } => MemberChange::new().set_priority(id, priority),
+    };
+    let change = change.no_wait_for_promotion().timeout(CHANGE_TIMEOUT);
+    let changed = running(&replica)?.change_members(change);
+    Ok(Json(changed.await?.members))
+}
+
+async fn move_leader<M: RawStateMachine>(
+    State(replica): State<WeakReplica<M>>,
+    Json(to): Json<ReplicaId>,
+) -> ApiResult<ReplicaId> {
+    let transfer = running(&replica)?.transfer_leadership(Some(to));
+    match transfer.await {
+        Ok(leader) => Ok(Json(leader)),
+        Err(error @ TransferError::Unavailable(_)) => Err(ApiError::unavailable(error)),
+        // A transfer that has started is not retried, because it delays proposals.
+        Err(error) => Err(ApiError::failed(error)),
+    }
+}
+
+async fn set_timing<M: RawStateMachine>(
+    State(replica): State<WeakReplica<M>>,
+    Json(timing): Json<Timing>,
+) -> ApiResult<Timing> {
+    check_cluster_timing(timing).map_err(ApiError::failed)?;
+    let changed = running(&replica)?.set_timing(timing);
+    changed.await?;
+    Ok(Json(timing))
+}

@@ -1,0 +1,65 @@
+//! Streams a backup.
+
+use std::io::{self, BufWriter, Write};
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::extract::State;
+use axum::routing::get;
+use futures_util::{StreamExt, stream};
+use littleraft::raw::{RawStateMachine, Snapshot};
+use littleraft::request::WeakReplica;
+use littleraft_tools::backup::take_backup;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::spawn_blocking;
+
+use super::api::{ApiError, running};
+use crate::protocol::STALL_TIMEOUT;
+
+const CHUNK_BYTES: usize = 64 << 10;
+const QUEUED_CHUNKS_MAX: usize = 8;
+
+pub(super) fn routes<M: RawStateMachine>(replica: WeakReplica<M>) -> Router {
+    // A backup may hold a copy of the whole state, so only one runs at a time.
+    let state = (replica, Arc::new(Semaphore::new(1)));
+    Router::new().route("/backup", get(backup).with_state(state))
+}
+
+async fn backup<M: RawStateMachine>(
+    State((replica, permits)): State<(WeakReplica<M>, Arc<Semaphore>)>,
+) -> Result<Body, ApiError> {
+    let permit = permits.try_acquire_owned();
+    let permit = permit.map_err(|_| ApiError::unavailable("another backup is in progress"))?;
+    let mut backup = take_backup(&running(&replica)?).await?;
+    let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS_MAX);
+    let writing = spawn_blocking(move || {
+        let _permit = permit;
+        let mut out = BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(sender));
+        let written = backup.write_to(&mut out).and_then(|()| out.flush());
+        // Dropping `out` would retry a write that has timed out.
+        drop(out.into_parts());
+        written.inspect_err(|error| tracing::warn!(%error, "cannot send a backup"))
+    });
+    // An error aborts the connection, so that no client takes a partial backup for a complete one.
+    let end = stream::once(async { writing.await?.map(|()| Bytes::new()) });
+    let chunks = stream::poll_fn(move |context| chunks.poll_recv(context));
+    Ok(Body::from_stream(chunks.map(Ok).chain(end)))
+}
+
+/// Blocks while the client is slow, and fails once it has stalled or disconnected.
+struct ChunkWriter(mpsc::Sender<Bytes>);
+
+impl Write for ChunkWriter {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        let length = data.len().min(CHUNK_BYTES);
+        let chunk = Bytes::copy_from_slice(&data[..length]);
+        let sent = Handle::current().block_on(self.0.send_timeout(chunk, STALL_TIMEOUT));
+        sent.map(|()| length).map_err(io::Error::other)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

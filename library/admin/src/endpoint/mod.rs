@@ -1,0 +1,245 @@
+//! The admin endpoint: its settings, and how its routes are protected.
+
+mod api;
+mod auth;
+mod backup;
+mod dashboard;
+mod probes;
+mod server;
+
+use std::net::{TcpListener, ToSocketAddrs};
+use std::{fmt, io};
+
+use axum::Router;
+use axum::extract::{DefaultBodyLimit, Request};
+use axum::middleware::{Next, from_fn};
+use axum::response::Response;
+use littleraft::Builder;
+use littleraft::config::Tls;
+use littleraft::raw::RawStateMachine;
+use littleraft::status::Event;
+use prometheus::Registry;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+pub use self::api::ApiError;
+use self::server::Server;
+use crate::announce::announce_port_of;
+use crate::http::Http;
+use crate::metrics::register_metrics;
+use crate::protocol::{PORT_NAME, RESPONSE_TIMEOUT};
+
+const BODY_BYTES_MAX: usize = 16 << 10;
+
+/// The settings of an admin endpoint. See the [crate documentation](crate) for an example.
+///
+/// | Route | Credentials | Response |
+/// |---|---|---|
+/// | `/health` | no | 200 until the replica has stopped, even while it joins or repairs |
+/// | `/ready` | no | 200 if the replica is a voter and can serve a read, or 503 with the reason |
+/// | `/metrics` | no | Prometheus metrics |
+/// | `/dashboard` | yes | The dashboard. A browser's password is the token, with any user name. |
+/// | `/backup` | yes | A [backup](littleraft_tools::backup) |
+/// | `/status`, `/members`, `/leader`, `/timing` | yes | The API of the command-line tool |
+///
+/// A witness serves no reads, so it is ready if it is a voter and has a leader.
+///
+/// The endpoint requires [`tokens`](Self::tokens), [`tls`](Self::tls) or both, unless you
+/// [opt out](Self::allow_unauthenticated). A request body is limited to 16 KiB, and a response
+/// begins within 35 seconds.
+#[derive(Default)]
+#[must_use = "an endpoint does nothing until `serve` or `attach` is called"]
+pub struct Admin {
+    tokens: Vec<String>,
+    tls: Option<Tls>,
+    allows_unauthenticated: bool,
+    registry: Registry,
+    routes: Router,
+}
+
+/// The reason why an admin endpoint cannot start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ServeError {
+    /// Anyone could change the cluster and read its data.
+    #[error("the admin endpoint has no credentials; set `tokens`, or `tls` for its own port")]
+    NoCredentials,
+    /// The registry already has the metrics of a replica.
+    #[error("cannot register the replica's metrics: {0}")]
+    Metrics(#[from] prometheus::Error),
+    /// The address cannot be bound, or the certificates are unusable.
+    #[error("cannot start the admin endpoint: {0}")]
+    Io(#[from] io::Error),
+}
+
+/// Changes when the replica stops, and is closed if it never starts.
+type Stopped = watch::Receiver<()>;
+
+/// The routes that need no credentials, and those that do.
+struct Routes {
+    public: Router,
+    protected: Router,
+    stopped: Stopped,
+}
+
+impl Admin {
+    /// Creates the settings of an endpoint, which still needs credentials.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Requires one of these bearer tokens. All replicas must accept the first one, with which this
+    /// replica reads their dashboards. Empty tokens are ignored. Without [`tls`](Self::tls), tokens
+    /// and backups are sent unencrypted.
+    pub fn tokens(mut self, tokens: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.tokens.extend(tokens.into_iter().map(Into::into));
+        self.tokens.retain(|token| !token.is_empty());
+        self
+    }
+
+    /// Requires TLS on the endpoint's [own port](Self::serve), and a client certificate unless both
+    /// `tls` allows anonymous clients and there are [`tokens`](Self::tokens). The same port still
+    /// serves `/health`, `/ready` and `/metrics` without TLS, because probes have no certificate.
+    pub fn tls(mut self, tls: Tls) -> Self {
+        self.tls = Some(tls);
+        self
+    }
+
+    /// Lets the endpoint start without credentials. Anyone who can reach it can then change the
+    /// cluster and download its data, so use this only behind your own authentication.
+    pub fn allow_unauthenticated(mut self) -> Self {
+        self.allows_unauthenticated = true;
+        self
+    }
+
+    /// Adds the replica's metrics to the application's `registry`, and serves all of them.
+    pub fn registry(mut self, registry: &Registry) -> Self {
+        self.registry = registry.clone();
+        self
+    }
+
+    /// Adds routes of the application, with the same credentials and limits as the admin API. They
+    /// are served before the replica has started, so give them a [`Builder::weak_replica`].
+    /// Their fallback is ignored.
+    pub fn routes(mut self, routes: Router) -> Self {
+        self.routes = self.routes.merge(routes.reset_fallback());
+        self
+    }
+
+    /// Serves the endpoint of the replica that `builder` starts at `address`, on a thread of its
+    /// own. It responds from now on, and its port is closed when the replica stops.
+    ///
+    /// The replica [announces](crate::announce_port) the port, so that the command-line tool and
+    /// the dashboard find all members. It must be reachable at the host of the peer address.
+    ///
+    /// # Errors
+    /// Returns an error if there are no credentials, or the address cannot be bound.
+    pub fn serve<M: RawStateMachine>(
+        self,
+        builder: Builder<M>,
+        address: impl ToSocketAddrs,
+    ) -> Result<Builder<M>, ServeError> {
+        self.serve_on(builder, TcpListener::bind(address)?)
+    }
+
+    /// Like [`serve`](Self::serve), on a listener that is already bound.
+    ///
+    /// # Errors
+    /// Returns an error if there are no credentials, or the certificates are unusable.
+    pub fn serve_on<M: RawStateMachine>(
+        self,
+        builder: Builder<M>,
+        listener: TcpListener,
+    ) -> Result<Builder<M>, ServeError> {
+        let needs_certificate = self.lacks_tokens();
+        if needs_certificate && self.tls.is_none() {
+            return Err(ServeError::NoCredentials);
+        }
+        self.tls.as_ref().map(Tls::check).transpose()?;
+        let tls = self.tls.clone();
+        let (builder, routes) = self.into_routes(builder)?;
+        let (replica, port) = (builder.weak_replica(), listener.local_addr()?.port());
+        let announce = announce_port_of(move || replica.upgrade(), PORT_NAME, port);
+        let mut stopped = routes.stopped.clone();
+        Server::new(routes, tls, needs_certificate).spawn(listener, async move {
+            tokio::spawn(announce);
+            drop(stopped.changed().await);
+        })?;
+        Ok(builder)
+    }
+
+    /// Returns the endpoint of the replica that `builder` starts as a router. Its dashboard shows
+    /// the view of this replica, and the command-line tool needs the endpoints of all members.
+    ///
+    /// An open dashboard is a response that ends only when the replica stops, so limit the time
+    /// that a graceful shutdown waits for this router.
+    ///
+    /// ```no_run
+    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let builder = Replica::builder(1);
+    /// let (builder, admin) = littleraft_admin::Admin::new().tokens(["secret"]).attach(builder)?;
+    /// let replica = builder.start(Counter::default)?;
+    /// let routes: axum::Router = axum::Router::new().nest("/admin", admin);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns an error if there are no tokens. A router cannot see client certificates, so if your
+    /// server verifies them, call [`allow_unauthenticated`](Self::allow_unauthenticated).
+    pub fn attach<M: RawStateMachine>(
+        self,
+        builder: Builder<M>,
+    ) -> Result<(Builder<M>, Router), ServeError> {
+        if self.lacks_tokens() {
+            return Err(ServeError::NoCredentials);
+        }
+        let (builder, routes) = self.into_routes(builder)?;
+        Ok((builder, routes.public.merge(routes.protected)))
+    }
+
+    fn lacks_tokens(&self) -> bool {
+        self.tokens.is_empty() && !self.allows_unauthenticated
+    }
+
+    fn into_routes<M: RawStateMachine>(
+        self,
+        builder: Builder<M>,
+    ) -> Result<(Builder<M>, Routes), ServeError> {
+        let (sender, stopped) = watch::channel(());
+        let builder = register_metrics(builder, &self.registry)?.observer(move |event| {
+            if let Event::Stopped(_) = event {
+                sender.send_replace(());
+            }
+        });
+        let replica = builder.weak_replica();
+        let http = Http {
+            tls: self.tls,
+            token: self.tokens.first().cloned(),
+        };
+        let (builder, dashboard) = dashboard::attach(builder, http);
+        let api = api::routes(replica.clone())
+            .merge(backup::routes(replica.clone()))
+            .merge(self.routes)
+            .route_layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+            .route_layer(from_fn(limit_time));
+        let routes = Routes {
+            public: probes::routes(replica, self.registry, stopped.clone()),
+            protected: auth::protect(api, dashboard, &self.tokens),
+            stopped,
+        };
+        Ok((builder, routes))
+    }
+}
+
+async fn limit_time(request: Request, next: Next) -> Result<Response, ApiError> {
+    let response = timeout(RESPONSE_TIMEOUT, next.run(request)).await;
+    response.map_err(|_| ApiError::failed("the request timed out, and may or may not take effect"))
+}
+
+impl fmt::Debug for Admin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Admin").finish_non_exhaustive()
+    }
+}

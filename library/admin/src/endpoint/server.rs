@@ -1,0 +1,126 @@
+//! An HTTP server on a thread of its own, so that it responds even while the application is busy.
+
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, thread};
+
+use axum::Router;
+use axum::http::StatusCode;
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use littleraft::config::Tls;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+
+use super::Routes;
+use crate::http::Io;
+
+/// The limit of connections, so that clients cannot take the file descriptors of the replica.
+const CONNECTIONS_MAX: usize = 192;
+const HEADER_BYTES_MAX: usize = 16 << 10;
+/// The timeout of the TLS handshake, and of the request headers.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The backoff after a failed `accept`, which usually means that the process has too many files.
+const BACKOFF: Duration = Duration::from_millis(100);
+/// The time for sending the last frames of the dashboard, which show why the replica has stopped.
+const LINGER: Duration = Duration::from_millis(200);
+/// The first byte of a TLS handshake.
+const HANDSHAKE: u8 = 22;
+
+pub(super) struct Server {
+    tls: Option<Tls>,
+    needs_certificate: bool,
+    all_routes: Router,
+    /// The routes for a connection that lacks TLS or a certificate.
+    public_routes: Router,
+}
+
+impl Server {
+    pub fn new(routes: Routes, tls: Option<Tls>, needs_certificate: bool) -> Self {
+        let reason = "this request needs TLS and a client certificate; check --peer-cert-file";
+        Self {
+            tls,
+            needs_certificate,
+            all_routes: routes.public.clone().merge(routes.protected),
+            public_routes: routes.public.fallback((StatusCode::UNAUTHORIZED, reason)),
+        }
+    }
+
+    /// Serves until `stopped` resolves.
+    pub fn spawn(
+        self,
+        listener: std::net::TcpListener,
+        stopped: impl Future<Output = ()> + Send + 'static,
+    ) -> io::Result<()> {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().build()?;
+        listener.set_nonblocking(true)?;
+        let listener = {
+            let _context = runtime.enter();
+            TcpListener::from_std(listener)?
+        };
+        let serve = async move {
+            tokio::select! {
+                () = Arc::new(self).accept(listener) => {}
+                () = stopped => {}
+            }
+            sleep(LINGER).await;
+        };
+        let thread = thread::Builder::new().name("admin".into());
+        thread.spawn(move || runtime.block_on(serve)).map(drop)
+    }
+
+    async fn accept(self: Arc<Self>, listener: TcpListener) {
+        let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
+            let Ok((stream, _)) = listener.accept().await else {
+                sleep(BACKOFF).await;
+                continue;
+            };
+            let server = Arc::clone(&self);
+            tokio::spawn(async move {
+                if let Err(error) = server.serve(stream).await {
+                    tracing::debug!(%error, "admin connection failed");
+                }
+                drop(permit);
+            });
+        }
+    }
+
+    /// Serves one request, so that an unauthenticated client cannot keep its connection.
+    async fn serve(&self, stream: TcpStream) -> io::Result<()> {
+        stream.set_nodelay(true)?;
+        let (stream, routes) = timeout(HEADER_TIMEOUT, self.handshake(stream)).await??;
+        let connection = http1::Builder::new()
+            .keep_alive(false)
+            .max_buf_size(HEADER_BYTES_MAX)
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_TIMEOUT)
+            .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
+        connection.await.map_err(io::Error::other)
+    }
+
+    /// Returns the decrypted stream, and the routes that it may use.
+    async fn handshake(&self, stream: TcpStream) -> io::Result<(Box<dyn Io>, Router)> {
+        let Some(tls) = &self.tls else {
+            return Ok((Box::new(stream), self.all_routes.clone()));
+        };
+        let mut first = [0];
+        stream.peek(&mut first).await?;
+        if first != [HANDSHAKE] {
+            return Ok((Box::new(stream), self.public_routes.clone()));
+        }
+        let acceptor = TlsAcceptor::from(Arc::new(tls.server_config()?));
+        let stream = acceptor.accept(stream).await?;
+        let is_anonymous = stream.get_ref().1.peer_certificates().is_none();
+        let routes = if is_anonymous && self.needs_certificate {
+            &self.public_routes
+        } else {
+            &self.all_routes
+        };
+        Ok((Box::new(stream), routes.clone()))
+    }
+}

@@ -1,0 +1,50 @@
+//! Health checks, Prometheus metrics, the dashboard, backups and a command-line tool for any
+//! [Little Raft](https://docs.rs/littleraft) service.
+//!
+//! ```no_run
+//! # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! use littleraft_admin::{Admin, read_tokens};
+//!
+//! let builder = Replica::builder(1).members([(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001")]);
+//! let admin = Admin::new().tokens(read_tokens("admin-token")?);
+//! let replica = admin.serve(builder, "10.0.0.1:9001")?.start(Counter::default)?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! [`Admin`] lists the routes. The binary `littleraft-admin` is their client, and the module `cli`
+//! adds its subcommands to your own binary. [`shutdown_signal`] begins a graceful shutdown.
+//! The guide [Operate a service](littleraft::guide::administration) shows how to use all of them.
+//!
+//! # Features
+//!
+//! - `cli` (default): the command-line tool.
+//! - `tls-ring`: TLS with `ring`, unless the process has installed another crypto provider.
+//!
+//! To read the source, start with `endpoint/mod.rs` and `cli/mod.rs`.
+
+#![warn(missing_debug_implementations)]
+
+mod announce;
+#[cfg(feature = "cli")]
+pub mod cli;
+mod endpoint;
+mod http;
+mod metrics;
+mod protocol;
+mod ready;
+mod shutdown;
+mod timing;
+mod tokens;
+
+pub use prometheus;
+
+pub use self::announce::{announce_port, announced_address};
+pub use self::endpoint::{Admin, ApiError, ServeError};
+pub use self::http::RequestError;
+pub use self::metrics::register_metrics;
+pub use self::ready::{NotReady, probe_readiness};
+pub use self::shutdown::shutdown_signal;
+pub use self::timing::check_cluster_timing;
+pub use self::tokens::read_tokens;

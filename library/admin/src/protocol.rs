@@ -1,0 +1,86 @@
+//! The messages and limits that the endpoint and its clients share.
+
+use std::time::Duration;
+
+use littleraft::config::Timing;
+use littleraft::membership::{Member, ReplicaId};
+use littleraft::status::Status;
+use serde::{Deserialize, Serialize};
+
+use crate::ready::NotReady;
+
+/// The name under which a replica announces its admin port.
+pub(crate) const PORT_NAME: &str = "admin";
+/// The timeout of a change, after which its outcome is reported as unknown.
+pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout until a response begins. It is longer than that of a change, whose error is more
+/// precise.
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(35);
+/// The time after which a backup that makes no progress is abandoned.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The body of a request that changes the membership.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Change {
+    Add { id: u64, address: String },
+    Replace { old: u64, id: u64, address: String },
+    Remove { id: u64 },
+    Update { id: u64, address: String },
+    SetPriority { id: u64, priority: u32 },
+}
+
+/// A summary of a replica's [`Status`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Report {
+    /// The id of the cluster, or zero while the replica has none.
+    pub cluster: u64,
+    pub id: ReplicaId,
+    pub is_witness: bool,
+    pub leader: Option<ReplicaId>,
+    pub term: u64,
+    pub committed: u64,
+    pub applied: u64,
+    pub members: Vec<Member>,
+    pub timing: Timing,
+    /// The reason why the replica is unhealthy, if it is.
+    pub problem: Option<String>,
+}
+
+impl Report {
+    pub fn new(status: &Status) -> Self {
+        Self {
+            cluster: status.cluster_id,
+            id: status.id,
+            is_witness: status.is_witness(),
+            leader: status.leader,
+            term: status.term,
+            committed: status.committed,
+            applied: status.applied,
+            members: status.members.to_vec(),
+            timing: status.cluster_timing.unwrap_or(status.timing),
+            problem: problem(status),
+        }
+    }
+}
+
+fn problem(status: &Status) -> Option<String> {
+    let repair = status.repair.as_ref();
+    if let Some(reason) = NotReady::of_wait(status) {
+        Some(reason.to_string())
+    } else if status.cluster_id == 0 {
+        Some("starting".into())
+    } else if let Some(error) = &status.apply_error {
+        Some(error.to_string())
+    } else if let Some(repair) = repair.filter(|repair| repair.finished_at.is_none()) {
+        Some(format!("repairing: {}", repair.cause))
+    } else if let Some(error) = &status.snapshot_error {
+        Some(format!("snapshots fail: {error}"))
+    } else if let Some(mismatch) = status.digest_mismatch.filter(|found| found.is_outvoted) {
+        Some(mismatch.to_string())
+    } else if !status.is_voter {
+        Some("not a voter yet".into())
+    } else {
+        status.leader.is_none().then(|| "no leader".into())
+    }
+}

@@ -1,0 +1,79 @@
+//! Readiness probes. A replica is ready only if it can currently serve a read, which requires more
+//! than having a leader, and if it is a voter, so that another replica can be taken down.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use littleraft::Replica;
+use littleraft::error::{ReadError, Unavailable};
+use littleraft::raw::RawStateMachine;
+use littleraft::status::Status;
+use thiserror::Error;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+/// The probe timeout. It is long enough to cover a leader failover, because client requests also
+/// survive a failover.
+const TIMEOUT: Duration = Duration::from_secs(2);
+const BACKOFF: Duration = Duration::from_millis(50);
+
+/// The reason why a replica cannot serve requests.
+#[derive(Debug, Error)]
+#[error("not ready: {0}")]
+pub struct NotReady(String);
+
+impl NotReady {
+    /// Returns the reason why the replica is waiting for its peers to repair or join, if it is.
+    pub fn of_wait(status: &Status) -> Option<Self> {
+        let repair = status.repair.as_ref();
+        if let Some(reason) = repair.and_then(|repair| repair.waiting.as_ref()) {
+            return Some(Self(format!("repair is waiting for peers: {reason}")));
+        }
+        Some(Self(format!("joining: {}", status.joining.as_ref()?)))
+    }
+}
+
+/// Completes a linearizable read, without keeping the replica running. A witness serves no reads,
+/// so it only needs a leader.
+pub(crate) fn read_barrier<M: RawStateMachine>(
+    replica: &Replica<M>,
+) -> impl Future<Output = Result<(), ReadError>> + use<M> {
+    let status = replica.status();
+    let read = (!status.is_witness()).then(|| replica.read(|_| ()));
+    async move {
+        match read {
+            Some(read) => read.await,
+            None if status.leader.is_some() && status.stopped.is_none() => Ok(()),
+            None => Err(Unavailable::NoLeader.into()),
+        }
+    }
+}
+
+/// Retries `probe` until it succeeds and the replica is a voter, for at most two seconds. `/ready`
+/// probes with a linearizable read, so call this function only if your service needs more.
+///
+/// # Errors
+/// Returns an error if no attempt succeeds in time, and at once if the replica is
+/// starting or [waiting](NotReady::of_wait).
+pub async fn probe_readiness<T, E: Display, F: Future<Output = Result<T, E>>>(
+    status: impl Fn() -> Status,
+    probe: impl Fn() -> F,
+) -> Result<T, NotReady> {
+    NotReady::of_wait(&status()).map_or(Ok(()), Err)?;
+    if status().cluster_id == 0 {
+        return Err(NotReady("the replica is starting".into()));
+    }
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let reason = match timeout_at(deadline, probe()).await {
+            Ok(Ok(value)) if status().is_voter => return Ok(value),
+            Ok(Ok(_)) => "the replica is not a voter yet".to_owned(),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "a read timed out; the replica is lagging or has no quorum".to_owned(),
+        };
+        let retry_at = Instant::now() + BACKOFF;
+        if retry_at >= deadline {
+            return Err(NotReady(reason));
+        }
+        sleep_until(retry_at).await;
+    }
+}

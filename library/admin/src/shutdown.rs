@@ -1,0 +1,63 @@
+//! The first step of a graceful shutdown.
+
+use std::io;
+
+use littleraft::Replica;
+use littleraft::error::TransferError;
+use littleraft::raw::RawStateMachine;
+use littleraft::status::State;
+
+/// Installs handlers for SIGTERM and Ctrl-C, and returns a future that resolves when the service
+/// should drain its requests: after one of these signals, or once the replica has stopped.
+///
+/// A leader first transfers leadership, so that the other replicas' clients don't depend on a
+/// process that is about to exit. The replica continues to run, so stop it after the drain.
+///
+/// ```no_run
+/// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
+/// # async fn run(replica: Replica<Counter>) -> Result<(), Box<dyn std::error::Error>> {
+/// # let (listener, routes) = (tokio::net::TcpListener::bind("").await?, axum::Router::new());
+/// let shutdown = littleraft_admin::shutdown_signal(replica.clone())?;
+/// axum::serve(listener, routes).with_graceful_shutdown(shutdown).await?;
+/// replica.stop().await?;
+/// # Ok(())
+/// # }
+/// # fn main() {}
+/// ```
+///
+/// # Errors
+/// Returns an error if a signal handler cannot be installed.
+///
+/// # Panics
+/// Panics outside of a tokio runtime.
+pub fn shutdown_signal<M: RawStateMachine>(
+    replica: Replica<M>,
+) -> io::Result<impl Future<Output = ()> + Send> {
+    let (mut terminate, mut interrupt) = {
+        #[cfg(unix)]
+        {
+            use tokio::signal::unix::{SignalKind, signal};
+            let terminate = signal(SignalKind::terminate())?;
+            (terminate, signal(SignalKind::interrupt())?)
+        }
+        #[cfg(windows)]
+        {
+            use tokio::signal::windows::{ctrl_c, ctrl_shutdown};
+            (ctrl_shutdown()?, ctrl_c()?)
+        }
+    };
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+            _ = replica.status_when(|status| status.stopped.is_some()) => {}
+        }
+        if replica.status().state == State::Leader {
+            match replica.transfer_leadership(None).await {
+                // A sole voter has no successor.
+                Ok(_) | Err(TransferError::Invalid(_)) => {}
+                Err(error) => tracing::warn!(%error, "cannot transfer leadership"),
+            }
+        }
+    })
+}

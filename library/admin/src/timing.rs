@@ -1,0 +1,35 @@
+//! The limits for the `timing set` command.
+
+use std::time::Duration;
+
+use littleraft::config::Timing;
+
+/// Validates timeouts that an operator has entered. The rules are stricter than those of
+/// [`Timing::check`], and include etcd's minimum of five heartbeats per election timeout.
+///
+/// # Errors
+///
+/// Returns a message that describes the invalid value.
+pub fn check_cluster_timing(timing: Timing) -> Result<(), String> {
+    let (heartbeat, election) = (timing.heartbeat, timing.election);
+    if heartbeat < Duration::from_millis(1) || heartbeat > Duration::from_secs(60) {
+        return Err(format!(
+            "heartbeat interval {heartbeat:?} is out of range (1ms to 60s); nothing was changed"
+        ));
+    }
+    if election > Duration::from_secs(600) {
+        return Err(format!(
+            "election timeout {election:?} is out of range (at most 600s); nothing was changed"
+        ));
+    }
+    if election < 5 * heartbeat {
+        return Err(format!(
+            "the election timeout {election:?} must be at least five times the heartbeat interval \
+             {heartbeat:?}, so that a lost heartbeat does not trigger an election; nothing was \
+             changed"
+        ));
+    }
+    timing
+        .check()
+        .map_err(|error| format!("{error}; nothing was changed"))
+}

@@ -1,0 +1,66 @@
+//! The limits on the size and the duration of a request.
+
+use std::future::pending;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::http::Request;
+use axum::routing::post;
+use futures_util::stream;
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
+use tokio::time::{Instant, timeout};
+
+use crate::fixture::http::Client;
+use crate::fixture::machines::Counter;
+use crate::fixture::{Hosts, TIMEOUT, TOKEN, admin, serve};
+
+const BYTES_MAX: usize = 16 << 10;
+
+#[test]
+fn oversized_body_is_rejected() {
+    let hosts = Hosts::new();
+    let admin = admin().routes(Router::new().route("/application", post(async |_: Bytes| ())));
+    let (_builder, endpoint) = serve(hosts.initial::<Counter>(1, 1), admin);
+    let client = Client::anonymous(&endpoint).with_token();
+    let code = |path, bytes| {
+        client
+            .request("POST", path, &" ".repeat(bytes))
+            .unwrap()
+            .code
+    };
+    assert_eq!(code("/application", BYTES_MAX), 200);
+    for path in ["/members", "/leader", "/timing", "/application"] {
+        assert_eq!(code(path, BYTES_MAX + 1), 413, "{path}");
+    }
+}
+
+#[test]
+fn oversized_headers_are_rejected() {
+    let hosts = Hosts::new();
+    let (_builder, endpoint) = serve(hosts.initial::<Counter>(1, 1), admin());
+    // Sending more would leave unread data, which resets the connection.
+    let request = format!("{:x<BYTES_MAX$}", "GET /health HTTP/1.1\r\npadding: ");
+    let response = Client::anonymous(&endpoint).send(&request);
+    assert_eq!(response.unwrap().code, 431);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_handler_or_body_times_out() {
+    let hosts = Hosts::new();
+    let admin = admin().routes(Router::new().route("/application", post(pending::<()>)));
+    let (_builder, routes) = admin.attach(hosts.initial::<Counter>(1, 1)).unwrap();
+    let service = TowerToHyperService::new(routes);
+    for path in ["/application", "/members"] {
+        let body = Body::from_stream(stream::pending::<std::io::Result<Bytes>>());
+        let request = Request::post(path)
+            .header("authorization", format!("Bearer {TOKEN}"))
+            .header("content-type", "application/json");
+        let started_at = Instant::now();
+        let response = timeout(10 * TIMEOUT, service.call(request.body(body).unwrap())).await;
+        // The tool would retry after 503, although the request may have had an effect.
+        assert_eq!(response.unwrap().unwrap().status(), 409, "{path}");
+        assert_eq!(started_at.elapsed(), Duration::from_secs(35));
+    }
+}

@@ -1,0 +1,13 @@
+//! Tests of the endpoint and the command-line tool, with real replicas on real threads.
+#![cfg(feature = "cli")]
+
+mod auth;
+mod backup;
+mod commands;
+mod fixture;
+mod limits;
+mod metrics;
+mod probes;
+mod restore;
+mod shutdown;
+mod tls;

@@ -1,0 +1,167 @@
+//! Client certificates.
+
+use std::fs;
+use std::sync::Arc;
+
+use littleraft::config::Tls;
+use littleraft_admin::{Admin, ServeError};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use tempfile::TempDir;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::server::WebPkiClientVerifier;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
+
+use crate::auth::Service;
+use crate::fixture::machines::Counter;
+use crate::fixture::{Hosts, admin, assert_contains, listen};
+
+/// The files of a trusted and of a foreign CA, and of one certificate that each has issued.
+struct Certificates(TempDir);
+
+impl Certificates {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        for name in ["trusted", "foreign"] {
+            let mut params = CertificateParams::default();
+            params.distinguished_name.push(DnType::CommonName, name);
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap());
+            let (issuer, key) = (issuer.unwrap(), KeyPair::generate().unwrap());
+            let params = CertificateParams::new(["localhost".into(), "127.0.0.1".into()]);
+            let own = params.unwrap().signed_by(&key, &issuer).unwrap();
+            let path = dir.path().join(name);
+            fs::write(path.with_extension("ca"), issuer.pem()).unwrap();
+            fs::write(path, own.pem() + &key.serialize_pem()).unwrap();
+        }
+        Self(dir)
+    }
+
+    /// Presents the certificate of the CA `name`, and trusts only the trusted CA.
+    fn tls(&self, name: &str) -> Tls {
+        let own = self.0.path().join(name);
+        Tls::from_files(&own, &own, self.0.path().join("trusted.ca"))
+    }
+
+    fn client(&self, name: &str) -> ClientConfig {
+        self.tls(name).client_config().unwrap()
+    }
+
+    fn roots(&self) -> Arc<RootCertStore> {
+        let mut roots = RootCertStore::empty();
+        let authority = CertificateDer::from_pem_file(self.0.path().join("trusted.ca"));
+        roots.add(authority.unwrap()).unwrap();
+        roots.into()
+    }
+
+    fn anonymous_client(&self) -> ClientConfig {
+        let provider = self.client("trusted").crypto_provider().clone();
+        let builder = ClientConfig::builder_with_provider(provider);
+        let builder = builder.with_safe_default_protocol_versions().unwrap();
+        let builder = builder.with_root_certificates(self.roots());
+        builder.with_no_client_auth()
+    }
+
+    /// Returns settings whose handshake also succeeds without a client certificate.
+    fn optional_tls(&self) -> Tls {
+        let client = self.client("trusted");
+        let provider = client.crypto_provider().clone();
+        let verifier = WebPkiClientVerifier::builder_with_provider(self.roots(), provider.clone());
+        let verifier = verifier.allow_unauthenticated().build().unwrap();
+        let own = self.0.path().join("trusted");
+        let chain = vec![CertificateDer::from_pem_file(&own).unwrap()];
+        let server = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_client_cert_verifier(verifier)
+            .with_single_cert(chain, PrivateKeyDer::from_pem_file(&own).unwrap())
+            .unwrap();
+        Tls::new(move || Ok(client.clone()), move || Ok(server.clone()))
+    }
+}
+
+#[test]
+fn certificate_is_required() {
+    let files = Certificates::new();
+    for is_joining in [false, true] {
+        let service = Service::start(Admin::new().tls(files.tls("trusted")), false, is_joining);
+        let client = |tls| service.client().with_tls(tls);
+        service.assert_rejects(&service.client(), Some(401));
+        service.assert_rejects(&client(files.anonymous_client()), None);
+        service.assert_rejects(&client(files.client("foreign")), None);
+        service.assert_serves_probes(&service.client());
+        service.assert_accepts(&client(files.client("trusted")));
+    }
+}
+
+#[test]
+fn token_and_certificate_are_both_required() {
+    let files = Certificates::new();
+    for is_joining in [false, true] {
+        let service = Service::start(admin().tls(files.tls("trusted")), false, is_joining);
+        let with_token = || service.client().with_token();
+        service.assert_rejects(&with_token(), Some(401));
+        service.assert_rejects(&with_token().with_tls(files.anonymous_client()), None);
+        service.assert_rejects(&with_token().with_tls(files.client("foreign")), None);
+        let trusted = service.client().with_tls(files.client("trusted"));
+        service.assert_rejects(&trusted, Some(401));
+        let wrong = trusted.clone().with_authorization("Bearer wrong");
+        service.assert_rejects(&wrong, Some(401));
+        service.assert_serves_probes(&service.client());
+        service.assert_accepts(&trusted.with_token());
+    }
+}
+
+#[test]
+fn anonymous_tls_client_needs_a_configured_token() {
+    let files = Certificates::new();
+    for is_joining in [false, true] {
+        let service = Service::start(Admin::new().tls(files.optional_tls()), false, is_joining);
+        let anonymous = service.client().with_tls(files.anonymous_client());
+        service.assert_serves_probes(&anonymous);
+        service.assert_rejects(&anonymous.with_token(), Some(401));
+        service.assert_accepts(&service.client().with_tls(files.client("trusted")));
+
+        let service = Service::start(admin().tls(files.optional_tls()), false, is_joining);
+        let anonymous = service.client().with_tls(files.anonymous_client());
+        service.assert_rejects(&anonymous, Some(401));
+        service.assert_accepts(&anonymous.with_token());
+    }
+}
+
+#[test]
+fn tls_does_not_count_as_credentials_of_a_router() {
+    let (files, hosts) = (Certificates::new(), Hosts::new());
+    let admin = Admin::new().tls(files.tls("trusted"));
+    let attached = admin.attach(hosts.initial::<Counter>(1, 1));
+    assert!(matches!(attached, Err(ServeError::NoCredentials)));
+}
+
+#[test]
+fn unusable_certificate_prevents_the_start() {
+    let (files, hosts) = (Certificates::new(), Hosts::new());
+    let admin = admin().tls(files.tls("missing"));
+    let served = admin.serve_on(hosts.initial::<Counter>(1, 1), listen().0);
+    assert!(matches!(served, Err(ServeError::Io(_))));
+}
+
+#[test]
+fn command_presents_its_certificate_and_verifies_the_replica() {
+    let files = Certificates::new();
+    let service = Service::start(admin().tls(files.tls("trusted")), false, false);
+    let (hosts, node) = (&service.hosts, &service.node);
+    for name in ["trusted", "trusted.ca", "foreign", "foreign.ca"] {
+        fs::copy(files.0.path().join(name), hosts.path(name)).unwrap();
+    }
+    let run = |command, own, authority| {
+        let own = format!("--peer-cert-file {own} --peer-key-file {own}");
+        let authority = format!("--peer-trusted-ca-file {authority}.ca");
+        hosts.run_at(node, &format!("{command} {own} {authority}"))
+    };
+    assert_contains(&run("member list", "trusted", "trusted").text(), "voter");
+    assert_contains(&run("backup file", "trusted", "trusted").text(), "saved");
+    run("member list", "foreign", "trusted").assert_fails("cannot reach");
+    run("member list", "trusted", "foreign").assert_fails("invalid peer certificate");
+    let plain = hosts.run_at(node, "member list");
+    plain.assert_fails("needs TLS and a client certificate");
+}
