@@ -3,7 +3,8 @@
 #
 #     kubectl create secret generic registry-admin --from-file=admin-token
 #
-# The peer port has no authentication without TLS, so restrict it with a NetworkPolicy.
+# Without TLS, the peer port has no authentication, and the admin token is not encrypted, so restrict
+# both ports with a NetworkPolicy.
 apiVersion: v1
 kind: Service
 metadata:

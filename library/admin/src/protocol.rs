@@ -66,10 +66,8 @@ impl Report {
 
 fn problem(status: &Status) -> Option<String> {
     let repair = status.repair.as_ref();
-    if let Some(reason) = NotReady::of_wait(status) {
+    if let Some(reason) = NotReady::of_lifecycle(status) {
         Some(reason.to_string())
-    } else if status.cluster_id == 0 {
-        Some("starting".into())
     } else if let Some(error) = &status.apply_error {
         Some(error.to_string())
     } else if let Some(repair) = repair.filter(|repair| repair.finished_at.is_none()) {

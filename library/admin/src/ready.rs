@@ -11,6 +11,8 @@ use littleraft::status::Status;
 use thiserror::Error;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::shutdown::is_shutting_down;
+
 /// The probe timeout. It is long enough to cover a leader failover, because client requests also
 /// survive a failover.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -29,6 +31,15 @@ impl NotReady {
             return Some(Self(format!("repair is waiting for peers: {reason}")));
         }
         Some(Self(format!("joining: {}", status.joining.as_ref()?)))
+    }
+
+    /// Returns the reason if the replica is shutting down, waiting or starting.
+    pub(crate) fn of_lifecycle(status: &Status) -> Option<Self> {
+        if is_shutting_down() {
+            return Some(Self("the process is shutting down".into()));
+        }
+        let is_starting = status.cluster_id == 0;
+        Self::of_wait(status).or(is_starting.then(|| Self("the replica is starting".into())))
     }
 }
 
@@ -52,16 +63,13 @@ pub(crate) fn read_barrier<M: RawStateMachine>(
 /// probes with a linearizable read, so call this function only if your service needs more.
 ///
 /// # Errors
-/// Returns an error if no attempt succeeds in time, and at once if the replica is
-/// starting or [waiting](NotReady::of_wait).
+/// Returns an error if no attempt succeeds in time, and at once if the replica is starting,
+/// [waiting](NotReady::of_wait) or shutting down.
 pub async fn probe_readiness<T, E: Display, F: Future<Output = Result<T, E>>>(
     status: impl Fn() -> Status,
     probe: impl Fn() -> F,
 ) -> Result<T, NotReady> {
-    NotReady::of_wait(&status()).map_or(Ok(()), Err)?;
-    if status().cluster_id == 0 {
-        return Err(NotReady("the replica is starting".into()));
-    }
+    NotReady::of_lifecycle(&status()).map_or(Ok(()), Err)?;
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let reason = match timeout_at(deadline, probe()).await {

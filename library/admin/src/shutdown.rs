@@ -1,17 +1,27 @@
 //! The first step of a graceful shutdown.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use littleraft::Replica;
 use littleraft::error::TransferError;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::State;
 
+/// Signals concern all replicas of the process.
+static IS_SIGNALED: AtomicBool = AtomicBool::new(false);
+
+/// Returns whether [`shutdown_signal`] has received a signal.
+pub(crate) fn is_shutting_down() -> bool {
+    IS_SIGNALED.load(Ordering::Relaxed)
+}
+
 /// Installs handlers for SIGTERM and Ctrl-C, and returns a future that resolves when the service
 /// should drain its requests: after one of these signals, or once the replica has stopped.
 ///
 /// A leader first transfers leadership, so that the other replicas' clients don't depend on a
 /// process that is about to exit. The replica continues to run, so stop it after the drain.
+/// After a signal, `/ready` and the command `status` fail.
 ///
 /// ```no_run
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -48,8 +58,8 @@ pub fn shutdown_signal<M: RawStateMachine>(
     };
     Ok(async move {
         tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
+            _ = terminate.recv() => IS_SIGNALED.store(true, Ordering::Relaxed),
+            _ = interrupt.recv() => IS_SIGNALED.store(true, Ordering::Relaxed),
             _ = replica.status_when(|status| status.stopped.is_some()) => {}
         }
         if replica.status().state == State::Leader {

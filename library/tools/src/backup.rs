@@ -166,7 +166,9 @@ impl Header {
             has_stager: number(4) != 0,
         };
         let text = "the file is not a backup, or its header is corrupt or has another format";
-        let is_intact = header.encode() == bytes[..length as usize];
+        // A restore continues the log after this position, which must not overflow.
+        let is_plausible = number(2).max(number(3)) <= u64::MAX / 2;
+        let is_intact = is_plausible && header.encode() == bytes[..length as usize];
         is_intact
             .then_some(header)
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, text))

@@ -20,6 +20,11 @@ use crate::protocol::STALL_TIMEOUT;
 
 /// Downloads a backup, and moves it to `path` once it is durable and verified.
 pub(super) async fn save(client: &Client, path: &Path, output: Output) -> Result<(), Error> {
+    // The rename would replace a link or a device, such as `/dev/stdout`.
+    if fs::symlink_metadata(path).is_ok_and(|existing| !existing.is_file()) {
+        let text = format!("{} is not a regular file", path.display());
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, text).into());
+    }
     let dir = path::absolute(path)?.with_file_name("");
     let scratch = WorkDir::temporary(&dir)?;
     let mut file = NamedTempFile::new_in(scratch.path())?;

@@ -1,5 +1,6 @@
 //! The `restore` command.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -77,22 +78,34 @@ impl RestoreArgs {
         &self,
         fill: impl FnOnce(&Backup, &Path) -> Result<u64, Error>,
     ) -> Result<(), Error> {
-        if !self.members.iter().any(|(id, _)| *id == self.id) {
-            let text = format!("--id {} is not listed in --members", self.id);
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, text).into());
-        }
+        self.check_members()?;
         let backup = verify(&self.backup).map_err(unusable(&self.backup))?;
         let cluster = Staging::new(&self.data_dir).restore(false, |dir| fill(&backup, dir))?;
 
         let (id, index) = (self.id, backup.position().index);
         let next_steps = match self.members.len() {
             1 => NEXT_STEPS,
-            _ => "Restore the same backup on each other member, and start all of them.",
+            _ => {
+                "Restore the same backup on each other member, and start all of them. Data from an \
+                 earlier restore of this backup has the same cluster ID, so move it aside first."
+            }
         };
         let text =
             format!("restored index {index} as replica {id} of cluster {cluster:x}\n{next_steps}");
         let json = json!({"cluster": format!("{cluster:x}"), "id": id, "index": index});
         Output { json: self.json }.print(json, text)
+    }
+
+    fn check_members(&self) -> io::Result<()> {
+        let (ids, addresses): (BTreeSet<_>, BTreeSet<_>) = self.members.iter().cloned().unzip();
+        let text = if !ids.contains(&self.id) {
+            format!("--id {} is not listed in --members", self.id)
+        } else if ids.len().min(addresses.len()) < self.members.len() {
+            "--members lists an ID or an address twice".into()
+        } else {
+            return Ok(());
+        };
+        Err(io::Error::new(io::ErrorKind::InvalidInput, text))
     }
 
     fn create(

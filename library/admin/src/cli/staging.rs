@@ -3,7 +3,7 @@
 //!
 //! The files are written to `restoring/partial/data`. Renaming that directory to
 //! `restoring/complete` commits the restore. After a crash, an uncommitted restore starts over, and
-//! a committed one continues moving its files.
+//! a committed one continues moving its files. A replica refuses to start while `restoring` exists.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -69,6 +69,18 @@ impl<'a> Staging<'a> {
         fill: impl FnOnce(&Path) -> Result<T, E>,
     ) -> Result<T, E> {
         let failed = |error| self.explain(error);
+        if !is_dry_run && self.root.exists() {
+            let _lock = platform::lock_dir(self.data_dir).map_err(failed)?;
+            self.resume().map_err(failed)?;
+            if !self.root.exists() && self.check_unused().is_err() {
+                return Err(io::Error::other(format!(
+                    "an interrupted restore into {} has now been completed; start its replica, or \
+                     move the directory aside",
+                    self.data_dir.display()
+                ))
+                .into());
+            }
+        }
         self.check_unused()?;
         if is_dry_run {
             return fill(

@@ -1,6 +1,7 @@
 //! The routes that report and change the members, the leader and the timeouts.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -15,10 +16,14 @@ use littleraft::error::{
 use littleraft::membership::{Member, MemberChange, ReplicaId};
 use littleraft::raw::RawStateMachine;
 use littleraft::request::WeakReplica;
+use tokio::time::timeout;
 
 use crate::protocol::{CHANGE_TIMEOUT, Change, Report};
 use crate::ready::read_barrier;
 use crate::timing::check_cluster_timing;
+
+/// It is well below the time that the command-line tool waits for a status.
+const STATUS_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 type ApiResult<T> = Result<Json<T>, ApiError>;
 
@@ -93,15 +98,25 @@ pub(super) fn running<M: RawStateMachine>(
     replica.ok_or_else(|| ApiError::unavailable("the replica is not running"))
 }
 
+/// A replica counts as healthy only if it can serve a read, so that scripts can wait for it.
 async fn status<M: RawStateMachine>(State(replica): State<WeakReplica<M>>) -> ApiResult<Report> {
-    Ok(Json(Report::new(&running(&replica)?.status())))
+    let mut report = Report::new(&running(&replica)?.status());
+    if report.problem.is_none() {
+        let barrier = timeout(STATUS_READ_TIMEOUT, read_barrier(&running(&replica)?));
+        if !matches!(barrier.await, Ok(Ok(()))) {
+            report.problem = Some("cannot serve a read: lagging, or without a quorum".into());
+        }
+    }
+    Ok(Json(report))
 }
 
 /// Returns the status once it includes all committed membership changes. A witness may lag.
-async fn current_status<M: RawStateMachine>(replica: State<WeakReplica<M>>) -> ApiResult<Report> {
+async fn current_status<M: RawStateMachine>(
+    State(replica): State<WeakReplica<M>>,
+) -> ApiResult<Report> {
     let barrier = read_barrier(&running(&replica)?);
     barrier.await?;
-    status(replica).await
+    Ok(Json(Report::new(&running(&replica)?.status())))
 }
 
 async fn change_members<M: RawStateMachine>(

@@ -1,17 +1,21 @@
 //! An HTTP server on a thread of its own, so that it responds even while the application is busy.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use std::{io, thread};
 
 use axum::Router;
 use axum::http::StatusCode;
+use futures_util::TryFutureExt;
 use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use littleraft::config::Tls;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::task::{JoinHandle, yield_now};
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
@@ -36,6 +40,12 @@ pub(super) struct Server {
     all_routes: Router,
     /// The routes for a connection that lacks TLS or a certificate.
     public_routes: Router,
+}
+
+struct Connection {
+    /// Its error concerns only the client.
+    task: JoinHandle<io::Result<()>>,
+    is_served: Arc<AtomicBool>,
 }
 
 impl Server {
@@ -73,33 +83,49 @@ impl Server {
         thread.spawn(move || runtime.block_on(serve)).map(drop)
     }
 
+    /// At the limit, a new connection replaces the oldest one that has had no successful response,
+    /// so that idle clients can neither block a liveness probe nor interrupt a backup.
     async fn accept(self: Arc<Self>, listener: TcpListener) {
-        let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
+        let mut connections = Vec::<Connection>::new();
+        loop {
             let Ok((stream, _)) = listener.accept().await else {
                 sleep(BACKOFF).await;
                 continue;
             };
-            let server = Arc::clone(&self);
-            tokio::spawn(async move {
-                if let Err(error) = server.serve(stream).await {
-                    tracing::debug!(%error, "admin connection failed");
-                }
-                drop(permit);
-            });
+            connections.retain(|connection| !connection.task.is_finished());
+            if connections.len() == CONNECTIONS_MAX {
+                let is_idle = |connection: &Connection| !connection.is_served.load(Relaxed);
+                let oldest = connections.iter().position(is_idle).unwrap_or(0);
+                connections.remove(oldest).task.abort();
+            }
+            let is_served = Arc::<AtomicBool>::default();
+            let task = tokio::spawn(Arc::clone(&self).serve(stream, Arc::clone(&is_served)));
+            connections.push(Connection { task, is_served });
+            // Let the connections make progress during a flood.
+            yield_now().await;
         }
     }
 
     /// Serves one request, so that an unauthenticated client cannot keep its connection.
-    async fn serve(&self, stream: TcpStream) -> io::Result<()> {
+    async fn serve(
+        self: Arc<Self>,
+        stream: TcpStream,
+        is_served: Arc<AtomicBool>,
+    ) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let (stream, routes) = timeout(HEADER_TIMEOUT, self.handshake(stream)).await??;
+        let routes = TowerToHyperService::new(routes);
+        let service = service_fn(|request| {
+            routes.call(request).inspect_ok(|response| {
+                is_served.store(response.status().is_success(), Relaxed);
+            })
+        });
         let connection = http1::Builder::new()
             .keep_alive(false)
             .max_buf_size(HEADER_BYTES_MAX)
             .timer(TokioTimer::new())
             .header_read_timeout(HEADER_TIMEOUT)
-            .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
+            .serve_connection(TokioIo::new(stream), service);
         connection.await.map_err(io::Error::other)
     }
 

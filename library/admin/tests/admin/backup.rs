@@ -116,3 +116,30 @@ fn every_truncation_and_bit_flip_is_rejected() {
         }
     }
 }
+
+#[cfg(unix)]
+#[test]
+fn link_is_not_replaced() {
+    let hosts = Hosts::new();
+    let [node] = hosts.cluster::<Counter, 1>();
+    std::os::unix::fs::symlink("/dev/null", hosts.path("link")).unwrap();
+    hosts
+        .run_at(&node, "backup link")
+        .assert_fails("not a regular file");
+}
+
+#[test]
+fn position_that_would_overflow_is_rejected() {
+    let hosts = Hosts::new();
+    let [node] = hosts.cluster::<Counter, 1>();
+    let bytes = to_bytes(runtime().block_on(take_backup(&node)).unwrap());
+    // The offsets of the index, the term and the header's checksum.
+    let [index, term, checksum] = [45, 53, 69];
+    for (offset, number) in [(index, 7), (index, u64::MAX), (term, u64::MAX - 1)] {
+        let mut forged = bytes.clone();
+        forged[offset..][..8].copy_from_slice(&number.to_le_bytes());
+        let sum = crc32c::crc32c(&forged[..checksum]);
+        forged[checksum..][..4].copy_from_slice(&sum.to_le_bytes());
+        assert_eq!(Backup::verify(Cursor::new(forged)).is_ok(), number == 7);
+    }
+}

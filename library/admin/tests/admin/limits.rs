@@ -1,20 +1,23 @@
 //! The limits on the size and the duration of a request.
 
 use std::future::pending;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::http::Request;
-use axum::routing::post;
+use axum::routing::{get, post};
 use futures_util::stream;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::fixture::http::Client;
 use crate::fixture::machines::Counter;
-use crate::fixture::{Hosts, TIMEOUT, TOKEN, admin, serve};
+use crate::fixture::{Hosts, TIMEOUT, TOKEN, admin, assert_contains, serve};
 
 const BYTES_MAX: usize = 16 << 10;
 
@@ -44,6 +47,47 @@ fn oversized_headers_are_rejected() {
     let request = format!("{:x<BYTES_MAX$}", "GET /health HTTP/1.1\r\npadding: ");
     let response = Client::anonymous(&endpoint).send(&request);
     assert_eq!(response.unwrap().code, 431);
+}
+
+#[test]
+fn stalled_connections_block_neither_a_probe_nor_a_stream() {
+    let hosts = Hosts::new();
+    let (sender, chunk) = watch::channel(());
+    let stream = async move || {
+        let mut chunk = chunk.clone();
+        Body::from_stream(stream::once(async move {
+            chunk.changed().await.map(|()| "end")
+        }))
+    };
+    let admin = admin().routes(Router::new().route("/stream", get(stream)));
+    let (_builder, endpoint) = serve(hosts.initial::<Counter>(1, 1), admin);
+    let client = Client::anonymous(&endpoint);
+    let stream = client.clone().with_token().get("/stream");
+    // Unlike a silent connection, a stalled request gets a response if it times out.
+    let stall = |_| {
+        let mut stream = TcpStream::connect(&endpoint).unwrap();
+        let headers = "Content-Type: application/json
+Content-Length: 1";
+        let request = format!(
+            "POST /leader HTTP/1.1
+Authorization: Bearer {TOKEN}
+"
+        );
+        write!(
+            stream,
+            "{request}{headers}
+
+"
+        )
+        .unwrap();
+        stream
+    };
+    let mut stalled = Vec::from_iter((0..200).map(stall));
+    assert_eq!(client.get("/health").code, 200);
+    let response = stalled[0].read(&mut [0]);
+    assert!(!matches!(response, Ok(1)), "the oldest connection was kept");
+    sender.send_replace(());
+    assert_contains(&stream.text(), "end");
 }
 
 #[tokio::test(start_paused = true)]

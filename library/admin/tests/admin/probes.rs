@@ -73,6 +73,20 @@ fn endpoint_responds_while_the_factory_is_blocked() {
 }
 
 #[test]
+fn status_is_unhealthy_while_the_state_machine_is_blocked() {
+    let hosts = Hosts::new();
+    let [node] = hosts.cluster::<Counter, 1>();
+    hosts.healthy_status(&node, "");
+    let (release, released) = mpsc::channel::<()>();
+    let _blocking = node.read_stale(move |_| released.recv());
+    let status = Client::anonymous(&node.endpoint)
+        .with_token()
+        .get("/status");
+    drop(release);
+    assert_contains(&status.text(), "cannot serve a read");
+}
+
+#[test]
 fn learner_is_ready_only_once_it_votes() {
     let hosts = Hosts::new();
     let [first] = hosts.cluster::<Counter, 1>();

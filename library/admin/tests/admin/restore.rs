@@ -233,6 +233,10 @@ fn unusable_backup_creates_no_directory() {
     back_up_and_lose::<Counter, 1>(&hosts);
     let outsider = "restore file --data-dir 1/data --id 2 --members 1=127.0.0.1:1";
     hosts.run(outsider).assert_fails("not listed in --members");
+    for members in ["1=a:1,1=b:1", "1=a:1,2=a:1"] {
+        let line = format!("restore file --data-dir 1/data --id 1 --members {members}");
+        hosts.run(&line).assert_fails("twice");
+    }
     let bytes = fs::read(hosts.path("file")).unwrap();
     for offset in [0, 40, bytes.len() - 5, bytes.len() - 1] {
         let mut corrupt = bytes.clone();
@@ -262,6 +266,33 @@ fn directory_with_data_is_rejected_unchanged() {
 
     fs::remove_file(hosts.path("2/data/notes")).unwrap();
     assert_contains(&hosts.run(&restore(2, 2)).text(), "on each other member");
+}
+
+#[test]
+fn interrupted_restore_prevents_the_start_until_it_is_repeated() {
+    let hosts = Hosts::new();
+    back_up_and_lose::<Counter, 1>(&hosts);
+    let assert_refuses_to_start = || {
+        let error = hosts.initial(1, 1).start(Counter::default).unwrap_err();
+        assert_contains(&error.to_string(), "repeat it");
+    };
+    fs::create_dir_all(hosts.path("1/data/restoring/partial")).unwrap();
+    assert_refuses_to_start();
+    hosts.run(&restore(1, 1)).text();
+
+    // This time, the restore has been committed, but its files have not been moved.
+    fs::rename(hosts.path("1/data"), hosts.path("complete")).unwrap();
+    fs::create_dir_all(hosts.path("1/data/restoring")).unwrap();
+    fs::rename(
+        hosts.path("complete"),
+        hosts.path("1/data/restoring/complete"),
+    )
+    .unwrap();
+    assert_refuses_to_start();
+    hosts
+        .run(&restore(1, 1))
+        .assert_fails("has now been completed");
+    assert_ne!(Node::<Counter>::start(hosts.initial(1, 1)).total(), 0);
 }
 
 #[test]

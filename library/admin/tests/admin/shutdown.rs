@@ -13,6 +13,9 @@ use crate::fixture::{Hosts, TIMEOUT, in_child_process, wait};
 fn signal_transfers_leadership_first() {
     use littleraft::status::State;
 
+    use crate::fixture::assert_contains;
+    use crate::fixture::http::Client;
+
     in_child_process("shutdown::signal_transfers_leadership_first", || {
         let hosts = Hosts::new();
         let nodes = hosts.cluster::<Counter, 3>();
@@ -28,6 +31,9 @@ fn signal_transfers_leadership_first() {
             assert_ne!(leader.status().state, State::Leader);
             // The replica still serves the requests that are being drained.
             leader.add(1);
+            let ready = Client::anonymous(&leader.endpoint).get("/ready");
+            assert_contains(&ready.text(), "shutting down");
+            assert_contains(&hosts.run_at(leader, "status").stdout(), "shutting down");
         }
     });
 }

@@ -125,6 +125,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
         // Detect an unmounted volume before the state machine creates its files.
         self.member_file()?;
         self.env.stop_marker.check()?;
+        self.check_no_restore()?;
         self.env.host.observe(Observation::Opening);
         self.env.host.preemption_point().await;
         let machine = (self.factory)()?;
@@ -185,6 +186,18 @@ impl<M: RawStateMachine> Lifecycle<M> {
             initial_state,
             member_file: self.repairer.clone().map(writer),
         })
+    }
+
+    /// Fails while the `restore` command has its staging directory, because the replica would
+    /// otherwise start empty, or with some of its files.
+    fn check_no_restore(&self) -> Result<(), StartError> {
+        match self.disk.device(&self.dir.join("restoring")) {
+            None => Ok(()),
+            Some(_) => Err(StartError::Config(format!(
+                "the restore into {} is incomplete; if it is no longer running, repeat it",
+                self.dir.display()
+            ))),
+        }
     }
 
     /// Fails if a stop was requested. During a repair, the error names the corruption.
