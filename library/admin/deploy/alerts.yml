@@ -8,6 +8,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no leader; run `littleraft-admin status`"
+      - alert: LittleRaftSeveralLeaders
+        expr: sum by (job) (little_raft_is_leader) > 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has several leaders; its replicas belong to different clusters"
       # The second condition selects the jobs of Little Raft services, whatever their names.
       - alert: LittleRaftMemberDown
         expr: up == 0 and on (job) last_over_time(little_raft_term[1d])

@@ -7,6 +7,7 @@ tests:
     input_series:
       - {series: 'up{job="a", instance="ok"}', values: 1x120}
       - {series: 'little_raft_has_leader{job="a", instance="ok"}', values: 1x120}
+      - {series: 'little_raft_is_leader{job="a", instance="ok"}', values: 1x120}
       - {series: 'little_raft_is_voter{job="a", instance="ok"}', values: 1x120}
       - {series: 'little_raft_elections_total{job="a", instance="ok", cause="transfer"}', values: 0+1x120}
       - {series: 'little_raft_proposals_total{job="a", instance="ok", outcome="succeeded"}', values: 0+99x120}
@@ -17,6 +18,8 @@ tests:
       - {series: 'up{job="b", instance="down"}', values: 1x9 0x110}
       - {series: 'little_raft_term{job="b", instance="down"}', values: 1x9 stale}
       - {series: 'little_raft_has_leader{job="b", instance="bad"}', values: 0x120}
+      - {series: 'little_raft_is_leader{job="b", instance="one"}', values: 1x120}
+      - {series: 'little_raft_is_leader{job="b", instance="two"}', values: 1x120}
       - {series: 'little_raft_is_voter{job="b", instance="bad"}', values: 0x120}
       - {series: 'little_raft_elections_total{job="b", instance="bad", cause="timeout"}', values: 0+1x120}
       - {series: 'little_raft_fsync_duration_seconds_bucket{job="b", instance="bad", le="0.1024"}', values: 0x120}
@@ -32,6 +35,7 @@ tests:
         eval_time: 2h
         exp_samples:
           - {labels: '{alertname="LittleRaftNoLeader", job="b", instance="bad"}', value: 1}
+          - {labels: '{alertname="LittleRaftSeveralLeaders", job="b"}', value: 1}
           - {labels: '{alertname="LittleRaftMemberDown", job="b", instance="down"}', value: 1}
           - {labels: '{alertname="LittleRaftNotVoter", job="b", instance="bad"}', value: 1}
           - {labels: '{alertname="LittleRaftFrequentElections", job="b"}', value: 1}

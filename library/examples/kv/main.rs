@@ -62,7 +62,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
             Ok(Store::open(&dir)?.put_locally(&key, &value)?)
         }
         Arguments::Serve { dir, id, address } => serve(dir, id, &address).await,
-        Arguments::Admin(command) => Ok(command.run_durable(Store::open).await?),
+        Arguments::Admin(command) => {
+            let result = command.run_durable(Store::open).await;
+            Ok(result.map_err(|error| error.to_string())?)
+        }
     }
 }
 

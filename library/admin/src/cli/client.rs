@@ -73,7 +73,8 @@ impl Target {
     /// A wrong address or credential is thus reported without retries.
     ///
     /// # Errors
-    /// Returns an error if the token cannot be read, or no endpoint returns its status.
+    /// Returns an error if the token cannot be read, if no endpoint returns its status, or if the
+    /// endpoints belong to different clusters.
     pub async fn connect(&self) -> Result<Client, Error> {
         self.connect_with(self.tls.tls()).await
     }
@@ -99,11 +100,28 @@ impl Target {
             let has_problem = report.problem.is_some();
             (report.leader.is_none(), report.is_witness, has_problem)
         });
+        check_one_cluster(&endpoints)?;
         match (&endpoints[..], &errors[..]) {
             ([], []) => Err(Error::NoEndpoints),
             ([], _) => Err(Error::Unreachable(errors)),
             _ => Ok(Client { http, endpoints }),
         }
+    }
+}
+
+/// Fails if the endpoints belong to several running clusters, because a command could otherwise
+/// change or back up the wrong one.
+fn check_one_cluster(endpoints: &[Endpoint]) -> Result<(), Error> {
+    let mut running = endpoints.iter().filter(|one| one.report.leader.is_some());
+    let first = running.next();
+    let other =
+        first.and_then(|first| running.find(|one| one.report.cluster != first.report.cluster));
+    match first.zip(other) {
+        Some((first, other)) => Err(Error::SeveralClusters(
+            first.address.clone(),
+            other.address.clone(),
+        )),
+        None => Ok(()),
     }
 }
 
@@ -172,8 +190,9 @@ impl Client {
         let endpoint = match self.endpoints.iter().find(|endpoint| is_member(endpoint)) {
             Some(endpoint) => endpoint.clone(),
             None => {
-                let address = announced_address(member, PORT_NAME)
-                    .ok_or("unreachable: no admin port is known; check --endpoints")?;
+                let address = announced_address(member, PORT_NAME).ok_or(
+                    "unreachable: no admin port is known; start it, or add it to --endpoints",
+                )?;
                 let probed = Endpoint::probe(&self.http, &address).await;
                 probed.map_err(|error| format!("unreachable: {error}"))?
             }

@@ -74,11 +74,11 @@ impl MemberCommand {
         let rows = Vec::from_iter(members.iter().map(describe));
         let text = match self {
             Self::List => table(&["id", "address", "role", "priority"], &rows),
-            Self::Add(new) => new.next_step(&members),
+            Self::Add(new) => new.next_step(&members, None),
             Self::Remove { id } => format!("removed replica {id}"),
             Self::Replace { old, new } => format!(
                 "{}\nReplica {old} is removed once the new one has caught up.",
-                new.next_step(&members)
+                new.next_step(&members, Some(ReplicaId(*old)))
             ),
             Self::Update(MemberArg { member }) => {
                 format!("set the address of replica {} to {}", member.0, member.1)
@@ -110,10 +110,13 @@ impl MemberCommand {
 }
 
 impl MemberArg {
-    fn next_step(&self, members: &[Member]) -> String {
+    fn next_step(&self, members: &[Member], replaced: Option<ReplicaId>) -> String {
         let (id, address) = &self.member;
-        let voters = members.iter().filter(|old| old.role == Some(Role::Voter));
-        let join = Vec::from_iter(voters.map(|voter| voter.address.as_str())).join(",");
+        let mut voters = Vec::from_iter(members.iter().filter(|old| old.role == Some(Role::Voter)));
+        if voters.len() > 1 {
+            voters.retain(|voter| Some(voter.id) != replaced);
+        }
+        let join = Vec::from_iter(voters.iter().map(|voter| voter.address.as_str())).join(",");
         format!(
             "added replica {id}; start it at {address} with an empty data directory, and let it \
              join {join}"

@@ -129,8 +129,13 @@ pub enum Error {
     #[error("no endpoint is known; set --endpoints or LITTLE_RAFT_ENDPOINTS")]
     NoEndpoints,
     /// No endpoint has returned its status, for these reasons.
-    #[error("cannot reach a replica ({}); --endpoints must be admin addresses", .0.join(", "))]
+    #[error("cannot reach a replica ({}); check the admin addresses and the credentials", .0.join(", "))]
     Unreachable(Vec<String>),
+    /// These two endpoints belong to different clusters, each of which has a leader.
+    #[error(
+        "{0} and {1} belong to different clusters; nothing was changed; check each with `status`"
+    )]
+    SeveralClusters(String, String),
     /// A request has failed.
     #[error(transparent)]
     Request(#[from] RequestError),

@@ -85,6 +85,26 @@ fn status_shows_why_a_member_is_joining() {
 }
 
 #[test]
+fn endpoints_of_different_clusters_are_rejected() {
+    let [hosts, others] = [Hosts::new(), Hosts::new()];
+    let ([node], [other]) = (
+        hosts.cluster::<Counter, 1>(),
+        others.cluster::<Counter, 1>(),
+    );
+    node.add(1);
+    other.add(1);
+    let endpoints = format!("--endpoints {},http://{}", node.endpoint, other.endpoint);
+    // On a busy host, the status request to one of them may time out.
+    until("both endpoints respond", || {
+        let outcome = hosts.run(&format!("backup file {endpoints}"));
+        outcome
+            .stderr()
+            .contains("different clusters")
+            .then_some(())
+    });
+}
+
+#[test]
 fn commands_reach_a_nested_router() {
     let service = Service::start(admin(), true, false);
     let (hosts, node) = (&service.hosts, &service.node);

@@ -123,7 +123,8 @@ impl Settings {
         if stored.members.len() == 1 && stored.contains(id) && self.peers().next().is_some() {
             warnings.push(
                 "the settings name other members, but the data directory has a cluster of one, so \
-                 this replica runs alone; if that was only a trial, move the directory aside",
+                 this replica runs alone; after a restore or a recovery, add the other members; if \
+                 that cluster was only a trial, move the directory aside",
             );
         }
         Ok(warnings)
