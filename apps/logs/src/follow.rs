@@ -1,26 +1,21 @@
 //! The `tail` subcommand, which prints new lines in color.
 
 use std::error::Error;
-use std::io::{self, IsTerminal, stdout};
-use std::time::Duration;
+use std::io::{IsTerminal, stdout};
 
 use apps_common::Connector;
+use axum::http::HeaderValue;
 use axum::http::header::AUTHORIZATION;
-use axum::http::{HeaderValue, StatusCode};
 use chrono::{DateTime, SecondsFormat};
 use futures_util::StreamExt;
 use serde::Deserialize;
 use tokio_tungstenite::client_async;
-use tokio_tungstenite::tungstenite::Error as HttpError;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
+use tokio_tungstenite::tungstenite::{Error as HttpError, Message};
 
 use crate::line::{Labels, Time};
 use crate::logql::DETECTED_LEVEL;
-use crate::params::LIMIT_MAX;
 use crate::tenant;
-
-/// The backoff between connection attempts.
-const BACKOFF: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize)]
 struct TailMessage {
@@ -33,68 +28,49 @@ struct Stream {
     values: Vec<(String, String)>,
 }
 
-/// Prints the latest lines that match a query, then follows new lines. Fails over to the next
-/// replica if the connection is lost.
+/// Prints the latest lines that match a query, then follows new lines.
 ///
 /// # Errors
-/// Returns an error if the first connection attempt fails, or if the missed lines exceed the size
-/// limit of a result.
+/// Returns an error once the connection ends. Reconnecting could skip lines, because a tail resumes
+/// from a timestamp, and lines do not arrive in timestamp order.
 pub async fn follow(
     connector: &Connector,
-    addresses: &[String],
+    address: &str,
     query: &str,
     limit: usize,
     login: Option<HeaderValue>,
     tenant: Option<HeaderValue>,
 ) -> Result<(), Box<dyn Error>> {
-    let (mut start, mut limit) = (0, limit);
-    let mut was_connected = false;
-    for address in addresses.iter().cycle() {
-        let query: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
-        let url = format!("ws://{address}/loki/api/v1/tail?limit={limit}&query={query}");
-        let url = if start > 0 {
-            format!("{url}&start={start}")
-        } else {
-            url
-        };
-        let mut request = url.into_client_request()?;
-        let login = login.clone().map(|login| (AUTHORIZATION, login));
-        request.headers_mut().extend(login);
-        let tenant = tenant.clone().map(|id| (tenant::HEADER, id));
-        request.headers_mut().extend(tenant);
-        let connect = async {
-            let stream = connector.connect(address).await;
-            client_async(request, stream.map_err(io::Error::other)?).await
-        };
-        let mut socket = match connect.await {
-            Ok((socket, _)) => socket,
-            Err(HttpError::Http(answer))
-                if !was_connected || answer.status() == StatusCode::BAD_REQUEST =>
-            {
-                let reason = answer.into_body().unwrap_or_default();
-                return Err(String::from_utf8_lossy(&reason).into());
-            }
-            Err(error) if !was_connected => return Err(error.into()),
-            Err(_) => {
-                tokio::time::sleep(BACKOFF).await;
-                continue;
-            }
-        };
-        was_connected = true;
-        while let Some(Ok(message)) = socket.next().await {
-            let news = message
-                .to_text()
-                .ok()
-                .and_then(|text| serde_json::from_str::<TailMessage>(text).ok());
-            for (time, labels, text) in news.into_iter().flat_map(sorted) {
-                print(time, &labels, &text);
-                start = start.max(time + 1);
-            }
+    let query: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
+    let url = format!("ws://{address}/loki/api/v1/tail?limit={limit}&query={query}");
+    let mut request = url.into_client_request()?;
+    let headers = request.headers_mut();
+    headers.extend(login.map(|login| (AUTHORIZATION, login)));
+    headers.extend(tenant.map(|id| (tenant::HEADER, id)));
+    let mut socket = match client_async(request, connector.connect(address).await?).await {
+        Err(HttpError::Http(response)) => {
+            let reason = response.into_body().unwrap_or_default();
+            return Err(String::from_utf8_lossy(&reason).into());
         }
-        // After reconnecting, print the lines that arrived in the meantime.
-        limit = LIMIT_MAX;
-    }
-    Ok(())
+        connected => connected?.0,
+    };
+    let reason = loop {
+        match socket
+            .next()
+            .await
+            .unwrap_or(Err(HttpError::ConnectionClosed))
+        {
+            Ok(Message::Text(json)) => {
+                for (time, labels, text) in sorted(serde_json::from_str(&json)?) {
+                    print(time, &labels, &text);
+                }
+            }
+            Ok(Message::Close(Some(frame))) => break frame.reason.to_string(),
+            Ok(_) => {}
+            Err(error) => break error.to_string(),
+        }
+    };
+    Err(format!("lost the connection to {address}: {reason}").into())
 }
 
 fn sorted(news: TailMessage) -> Vec<(Time, Labels, String)> {

@@ -106,18 +106,14 @@ enum Options {
         #[arg(long, help_heading = "Client API")]
         user_file: Option<PathBuf>,
     },
-    /// Print the latest lines and follow new ones
+    /// Print the latest lines and follow new ones, until the connection is lost
     Tail {
         /// LogQL query, such as '{app="mail"} |= "error"'
         #[arg(default_value = "{}")]
         query: String,
-        /// Client addresses of the replicas, tried in order
-        #[arg(
-            long,
-            value_delimiter = ',',
-            default_value = "127.0.0.1:3100,127.0.0.1:3101,127.0.0.1:3102"
-        )]
-        addresses: Vec<String>,
+        /// Client address of a replica
+        #[arg(long, default_value = "127.0.0.1:3100")]
+        address: String,
         /// Number of existing lines to print first
         #[arg(long, default_value_t = 10)]
         limit: usize,
@@ -177,7 +173,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
         Options::Restore(options) => options.run::<Machine>()?,
         Options::Tail {
             query,
-            addresses,
+            address,
             limit,
             tenant,
             user_file,
@@ -188,7 +184,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
             let users = user_file.map(|path| Users::read(&path)).transpose()?;
             let login = users.map(|users| users.login()).transpose()?;
             let connector = Connector::new(cacert, cert.zip(key));
-            follow::follow(&connector, &addresses, &query, limit, login, tenant).await?;
+            follow::follow(&connector, &address, &query, limit, login, tenant).await?;
         }
     }
     Ok(())

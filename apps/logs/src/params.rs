@@ -18,7 +18,7 @@ use crate::unsupported::check_parameter;
 
 const SECOND: Time = 1_000_000_000;
 /// The maximum number of lines in a response.
-pub const LIMIT_MAX: usize = 100_000;
+const LIMIT_MAX: usize = 100_000;
 /// The maximum size of a form in bytes. URLs have the same limit.
 const FORM_BYTES_MAX: usize = 64 << 10;
 /// The maximum number of regular expressions in a request, which limits their memory usage.

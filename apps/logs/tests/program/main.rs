@@ -7,5 +7,6 @@ mod archive;
 mod data_dir;
 mod full_disk;
 mod policy;
+mod tail;
 mod tls;
 mod web;

@@ -23,7 +23,7 @@ fn relp_and_tail_use_tls() {
         .args([
             "tail",
             "--cacert=server.pem",
-            &format!("--addresses={}", logs.address),
+            &format!("--address={}", logs.address),
         ])
         .current_dir(dir)
         .stdout(Stdio::piped())
