@@ -17,7 +17,7 @@ use crate::logs::Logs;
 /// The format identifier, which is also the cluster name. Its suffix increases whenever the format
 /// of commands, snapshots or the state file changes, so that older data is rejected instead of
 /// misread.
-pub const FORMAT: &str = "logs-6";
+pub const FORMAT: &str = "logs-7";
 
 const STATE: &str = "state";
 const NEW_STATE: &str = "state.new";

@@ -2,9 +2,11 @@
 
 use std::future::IntoFuture;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
+use std::time::SystemTime;
 
-use apps_common::{ArchiveHandle, Metrics, Restorable};
+use apps_common::{ArchiveHandle, Metrics, Restorable, unix_nanos};
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
@@ -28,6 +30,8 @@ const HOUR: u64 = 3_600 * 1_000_000_000;
 pub struct Client {
     pub service: Arc<Service>,
     pub router: Router,
+    /// How far the date of the replica's host is ahead, in nanoseconds.
+    pub clock_offset: Arc<AtomicU64>,
     _dir: TempDir,
 }
 
@@ -56,11 +60,15 @@ impl Client {
             .start_durable(move |dir| Ok(Machine::create(dir)?.with_local(shared.clone())));
         let metrics = Metrics::new("logs", dir.path());
         let started = (replica.unwrap(), ArchiveHandle::default(), metrics);
-        let service = Service::new(started, local, keep.into());
+        let clock_offset = Arc::new(AtomicU64::new(0));
+        let offset = Arc::clone(&clock_offset);
+        let clock = move || unix_nanos(SystemTime::now()) + offset.load(Ordering::Relaxed);
+        let service = Service::new(started, local, keep.into(), Box::new(clock));
         let router = router(Arc::clone(&service), users);
         Self {
             service,
             router,
+            clock_offset,
             _dir: dir,
         }
     }

@@ -16,7 +16,7 @@ use tokio::sync::{broadcast, watch};
 use crate::blocks::ChunkFile;
 use crate::files::{ChunkStore, State};
 use crate::line::{Batch, Line};
-use crate::logs::{Logs, Policy, PolicyChange};
+use crate::logs::{DateReport, Logs, Policy, PolicyChange};
 
 /// The maximum number of commands by which a tail client may lag behind the state machine.
 const TAIL_CAPACITY: usize = 1024;
@@ -37,8 +37,10 @@ pub enum Command {
         /// The policy that the cluster adopts if it has none yet.
         initial: Policy,
     },
-    /// Changes the policy, and applies the new retention.
+    /// Changes the policy, and applies the new size limit.
     SetPolicy(PolicyChange),
+    /// Records a replica's date, and removes the lines that have expired according to a majority.
+    ReportDate(DateReport),
 }
 
 impl Command {
@@ -121,6 +123,18 @@ impl Machine {
         local.policy.send_replace(self.logs.policy);
         Self { local, ..self }
     }
+
+    fn report_date(&mut self, report: &DateReport, context: &Context) -> PushResult {
+        let (policy, size) = (self.logs.policy.unwrap_or_default(), self.logs.size());
+        if let Some(date) = self.logs.dates.record(report, context) {
+            self.logs.remove_expired(date, policy.keep.age);
+        }
+        self.has_shrunk |= self.logs.size() < size;
+        PushResult {
+            policy,
+            ..PushResult::default()
+        }
+    }
 }
 
 impl RawStateMachine for Machine {
@@ -153,11 +167,12 @@ impl RawStateMachine for Machine {
                     ..PushResult::default()
                 });
             }
-            // The empty batch applies the retention.
+            // The empty batch applies the size limit.
             Command::SetPolicy(change) => {
                 let policy = self.logs.policy.unwrap_or_default().with(change);
                 (vec![Batch::default()], policy)
             }
+            Command::ReportDate(report) => return Ok(self.report_date(&report, context)),
         };
         if self.logs.policy.replace(policy) != Some(policy) {
             self.local.policy.send_replace(Some(policy));
@@ -166,7 +181,7 @@ impl RawStateMachine for Machine {
         let (mut added, mut rejected_batch) = (Vec::new(), None);
         for (index, mut batch) in batches.into_iter().enumerate() {
             let admitted = self.logs.admit(&mut batch);
-            // `push` also applies the retention policy, which frees part of the label budget.
+            // `push` also applies the size limits, which may free part of the label budget.
             added.extend(self.logs.push(now, batch, policy.keep));
             if admitted.is_err() {
                 rejected_batch = Some(index);

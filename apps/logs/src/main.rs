@@ -4,6 +4,8 @@ mod blocks;
 mod body;
 mod chunk;
 mod compute;
+#[cfg(test)]
+mod date_tests;
 mod error;
 mod files;
 mod follow;

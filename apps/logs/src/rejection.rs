@@ -10,7 +10,7 @@ use crate::line::{Batch, LABELS_BYTES_MAX, Labels, MALFORMED_TIME, Record, Time,
 
 /// The maximum size of a line in bytes.
 pub const LINE_BYTES_MAX: usize = 256 << 10;
-/// How far a timestamp may be ahead of cluster time.
+/// How far a timestamp may be ahead of the host's date.
 pub const FUTURE_MAX: Time = 10 * 60 * 1_000_000_000;
 /// The maximum number of rejected lines that a response lists individually. Further rejected lines
 /// are only counted.

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use std::{io, thread};
 
 use apps_common::{
@@ -15,6 +15,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use littleraft::Replica;
 use littleraft::error::{ProposeError, ReadError, StartError};
+use littleraft::membership::{Member, Role};
 use littleraft::request::WeakReplica;
 use littleraft::status::Status;
 use tokio::sync::{Semaphore, broadcast, oneshot, watch};
@@ -25,7 +26,7 @@ use crate::body::BODY_BYTES_MAX;
 use crate::error::HttpError;
 use crate::files::{ChunkStore, FORMAT};
 use crate::line::{Batch, Line, Time};
-use crate::logs::{IsCanceled, Logs, Policy, PolicyChange};
+use crate::logs::{DateReport, IsCanceled, Logs, Policy, PolicyChange};
 use crate::machine::{Command, LocalState, Machine, PushResult};
 use crate::memory::MemoryBudget;
 use crate::permits::Permits;
@@ -44,8 +45,13 @@ const TAILS_MAX: (usize, usize) = (256, 32);
 const TAIL_THREADS: usize = 2;
 /// The maximum number of small requests that are decoded concurrently.
 const DECODERS_MAX: usize = 16;
-/// The interval at which startup and retention are retried while the disk is full.
+/// The interval at which startup is retried while the disk is full.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which a replica checks whether it needs to report its date.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Returns the host's date.
+pub type Clock = Box<dyn Fn() -> Time + Send + Sync>;
 
 /// The state that all connections share.
 pub struct Service {
@@ -65,6 +71,7 @@ pub struct Service {
     pub tails: Permits,
     /// One permit for each thread that runs the pipeline of a tail.
     pub tail_threads: Permits,
+    clock: Clock,
     /// The policy that this replica's flags describe.
     initial: Policy,
     policy: watch::Receiver<Option<Policy>>,
@@ -119,10 +126,11 @@ impl Service {
                 started => break started?,
             }
         };
-        let service = Self::new(started, local, Policy::default().with(flags));
+        let clock = Box::new(|| unix_nanos(SystemTime::now()));
+        let service = Self::new(started, local, Policy::default().with(flags), clock);
         tokio::spawn(Arc::clone(&service).initialize_policy(flags));
         service.disk.attach(&service.replica);
-        tokio::spawn(Arc::clone(&service).expire_while_full());
+        tokio::spawn(Arc::clone(&service).report_dates());
         Ok(service)
     }
 
@@ -168,17 +176,49 @@ impl Service {
         self.policy.borrow().unwrap_or(self.initial)
     }
 
-    /// Applies the retention policy while new lines are being rejected. This is needed because the
-    /// policy is otherwise applied only when lines are pushed.
-    async fn expire_while_full(self: Arc<Self>) {
+    /// Reports the host's date whenever that is needed, until the replica stops.
+    async fn report_dates(self: Arc<Self>) {
+        let mut at_startup = None;
         while self.replica.status().stopped.is_none() {
-            tokio::time::sleep(FULL_DISK_INTERVAL).await;
-            let has_expired = |logs: Logs| logs.expired(self.time(), self.policy().keep).is_some();
-            if self.disk.is_full() && self.local_logs().await.is_ok_and(has_expired) {
-                // A failed attempt is retried in the next round.
-                let _ = self.push(self.command(vec![Batch::default()])).await;
-            }
+            // A failed attempt is retried in the next round.
+            let _ = self.report_date(&mut at_startup).await;
+            tokio::time::sleep(REPORT_INTERVAL).await;
         }
+    }
+
+    /// Reports the host's date if lines have expired by that date, or to correct an earlier report.
+    ///
+    /// Unless the disk is full, lines expire only once the last line or the policy differs from
+    /// `at_startup`, which the first call sets. This gives the operator of a restored cluster time
+    /// to extend the retention.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster is unavailable.
+    pub async fn report_date(
+        &self,
+        at_startup: &mut Option<(u64, Option<Policy>)>,
+    ) -> Result<(), Box<dyn Error>> {
+        // The read is linearizable, so that the membership in the status is current.
+        let logs = self.logs().await?;
+        let (status, date) = (self.status(), self.time());
+        let current = (logs.last_line(), logs.policy);
+        let may_expire = *at_startup.get_or_insert(current) != current || self.disk.is_full();
+        let is_due = may_expire && !logs.expired(date, self.policy().keep.age).is_empty();
+        let is_correction = logs.dates.get(status.id.into()) > Some(date);
+        // The copy would keep the files of removed chunks on disk.
+        drop(logs);
+        if is_due || is_correction {
+            let is_voter =
+                |member: &&Member| [member.role, member.next_role].contains(&Some(Role::Voter));
+            let voters = status.members.iter().filter(is_voter);
+            let report = DateReport {
+                replica: status.id.into(),
+                date,
+                voters: voters.map(|member| member.id.into()).collect(),
+            };
+            self.push(Command::ReportDate(report).to_bytes()).await?;
+        }
+        Ok(())
     }
 
     /// Creates the service for a started replica, whose state machine shares `local`.
@@ -186,6 +226,7 @@ impl Service {
         (replica, archiving, metrics): Started<Machine>,
         local: LocalState,
         initial: Policy,
+        clock: Clock,
     ) -> Arc<Self> {
         let LocalState {
             disk,
@@ -201,6 +242,7 @@ impl Service {
             memory: MemoryBudget::new(),
             tails: Permits::new(TAILS_MAX.0, TAILS_MAX.1),
             tail_threads: Permits::new(TAIL_THREADS, 1),
+            clock,
             initial,
             policy: policy.subscribe(),
             has_caught_up: AtomicBool::new(false),
@@ -214,9 +256,10 @@ impl Service {
         self.replica.status()
     }
 
-    /// Returns the cluster time.
+    /// Returns the host's date, by which lines are validated and queried. Unlike cluster time, it
+    /// is right as soon as the host's clock is.
     pub fn time(&self) -> Time {
-        unix_nanos(self.status().time)
+        (self.clock)()
     }
 
     /// Removes the invalid lines from a batch. Returns `None` if all lines are valid.

@@ -106,8 +106,11 @@ fn retention_removes_lines_by_age_and_size() {
     logs.push(HOUR, batch(None, "old", &[(HOUR, "b")]), keep);
     assert_eq!((logs.chunks().count(), texts(&logs).len()), (1, 2));
     logs.push(17 * HOUR, batch(None, "new", &[(17 * HOUR, "c")]), keep);
-    assert_eq!(texts(&logs), ["a", "b", "c"]);
     logs.push(18 * HOUR, batch(None, "new", &[(18 * HOUR, "d")]), keep);
+    // Cluster time removes no lines.
+    logs.remove_expired(17 * HOUR, keep.age);
+    assert_eq!(texts(&logs), ["a", "b", "c", "d"]);
+    logs.remove_expired(18 * HOUR, keep.age);
     assert_eq!(texts(&logs), ["c", "d"]);
     assert_eq!(logs.labels().collect::<Vec<_>>(), [&labels("new")]);
 

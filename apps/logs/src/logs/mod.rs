@@ -2,6 +2,7 @@
 //! a clock.
 
 mod budget;
+mod dates;
 mod dedup;
 mod policy;
 mod read;
@@ -14,11 +15,13 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use self::budget::{LabelBudget, TENANT_BYTES_MAX};
+use self::dates::Dates;
 use self::dedup::Fingerprints;
 use crate::chunk::{Chunk, ChunkLocation};
 use crate::line::{Batch, LABELS_BYTES_MAX, Labels, Line, Record, Time};
 use crate::parquet::Row;
 pub use budget::StreamLimit;
+pub use dates::DateReport;
 pub use policy::{HOUR, Policy, PolicyChange, Retention};
 pub use read::{IsCanceled, RESULT_BYTES_MAX, ReadUnit, SelectError, StreamSize, check_canceled};
 
@@ -43,6 +46,8 @@ const NEW_STREAM_BYTES_MAX: u64 = TENANT_BYTES_MAX / 4;
 pub struct Logs {
     /// The cluster's policy, which the first command initializes.
     pub policy: Option<Policy>,
+    /// The dates that the replicas have reported.
+    pub dates: Dates,
     /// The lines that are not in a chunk yet, with their stream IDs, keyed by timestamp and line
     /// number.
     new: OrdMap<(Time, u64), (u32, Arc<Record>)>,
@@ -110,8 +115,8 @@ impl Logs {
         Err(StreamLimit)
     }
 
-    /// Adds a batch and applies the retention policy. Returns the lines that were added, or no
-    /// lines if the batch is a duplicate.
+    /// Adds a batch and applies the size limit. Returns the lines that were added, or no lines if
+    /// the batch is a duplicate. `now` is the cluster time, which only measures intervals.
     pub fn push(&mut self, now: Time, mut batch: Batch, keep: Retention) -> Vec<Line> {
         self.expire_idempotency_keys(now);
         if let Some(name) = batch.name {
@@ -152,7 +157,7 @@ impl Logs {
             .map(|line| line.record.bytes() as u64)
             .sum::<u64>();
         self.end_chunk(now, keep);
-        self.remove_old(now, keep);
+        self.remove_excess(keep.bytes);
         added
     }
 
@@ -238,30 +243,42 @@ impl Logs {
         self.chunks.insert(self.last_chunk, chunk);
     }
 
-    /// Returns the oldest chunk and its number if the retention policy requires that chunk to be
-    /// removed.
-    pub fn expired(&self, now: Time, keep: Retention) -> Option<&(u64, Chunk)> {
-        self.chunks.get_min().filter(|(_, chunk)| {
-            let is_old = chunk.times.1.saturating_add(keep.age) < now;
-            let are_too_many = self.bytes > keep.bytes || self.budget.must_evict();
-            // The size limit never removes the newest chunk.
-            is_old || are_too_many && self.chunks.len() > 1
-        })
+    /// Returns the numbers of the chunks whose lines have all expired at `date`. These need not be
+    /// the oldest chunks, because a replica with a wrong date accepts lines from the far future.
+    pub fn expired(&self, date: Time, age_max: Time) -> Vec<u64> {
+        let chunks = self.chunks.iter();
+        let expired = chunks.filter(|(_, chunk)| chunk.times.1.saturating_add(age_max) < date);
+        expired.map(|(number, _)| *number).collect()
     }
 
-    fn remove_old(&mut self, now: Time, keep: Retention) {
-        while let Some((number, chunk)) = self.expired(now, keep) {
-            let (number, chunk) = (*number, chunk.clone());
-            self.chunks.remove(&number);
-            self.lines -= chunk.lines;
-            self.bytes -= chunk.bytes;
-            for (number, _) in chunk.streams.iter() {
-                self.streams[number].uses -= 1;
-                if self.streams[number].uses == 0 {
-                    let stream = self.streams.remove(number).expect("stream should exist");
-                    self.numbers.remove(&stream.labels);
-                    self.budget.remove(&stream.labels);
-                }
+    /// Removes the chunks that have [expired](Self::expired) at `date`.
+    pub fn remove_expired(&mut self, date: Time, age_max: Time) {
+        for number in self.expired(date, age_max) {
+            self.remove_chunk(number);
+        }
+    }
+
+    /// Removes the oldest chunks until the lines and labels fit their limits, but never the newest
+    /// chunk.
+    fn remove_excess(&mut self, bytes_max: u64) {
+        while (self.bytes > bytes_max || self.budget.must_evict())
+            && self.chunks.len() > 1
+            && let Some((oldest, _)) = self.chunks.get_min()
+        {
+            self.remove_chunk(*oldest);
+        }
+    }
+
+    fn remove_chunk(&mut self, number: u64) {
+        let chunk = self.chunks.remove(&number).expect("chunk should exist");
+        self.lines -= chunk.lines;
+        self.bytes -= chunk.bytes;
+        for (number, _) in chunk.streams.iter() {
+            self.streams[number].uses -= 1;
+            if self.streams[number].uses == 0 {
+                let stream = self.streams.remove(number).expect("stream should exist");
+                self.numbers.remove(&stream.labels);
+                self.budget.remove(&stream.labels);
             }
         }
     }

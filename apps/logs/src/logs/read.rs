@@ -94,7 +94,7 @@ impl Logs {
     }
 
     /// Returns a read-only copy without the lines that are older than the retention period. Such
-    /// lines remain stored until a push deletes their whole chunk.
+    /// lines remain stored until their whole chunk is deleted.
     pub fn unexpired(mut self, now: Time) -> Self {
         self.visible_from = now.saturating_sub(self.policy.unwrap_or_default().keep.age);
         self

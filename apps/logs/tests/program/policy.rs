@@ -90,3 +90,18 @@ fn expired_lines_can_be_read_from_a_restored_cluster() {
     cluster.run(&["policy", "--retention-hours=9999"]).unwrap();
     assert!(query(&logs[0]).contains("age 20"));
 }
+
+#[test]
+fn replica_deletes_expired_lines() {
+    let cluster = Archived::new(LOGS, 1);
+    let logs = cluster.start(&["--retention-hours=720", "--retention-mib=0"]);
+    push_until_accepted(&logs[0], 20);
+    let mut hours = 24;
+    eventually(|| {
+        // Each attempt changes the policy, because the replica may not have seen the earlier ones.
+        hours = hours % 400 + 1;
+        cluster.run(&["policy", &format!("--retention-hours={hours}")])?;
+        let (_, metrics) = logs[0].call("GET /metrics", "");
+        ensure(metrics.contains("\nlogs_lines 0\n"), metrics)
+    });
+}
