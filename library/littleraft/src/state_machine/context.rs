@@ -14,11 +14,19 @@ pub struct Context {
     pub index: u64,
     /// The term in which the entry was appended.
     pub term: u64,
-    /// The time at which the leader appended the entry. Use it instead of the system clock.
+    /// The *cluster time* at which the leader appended the entry. Use it instead of the system
+    /// clock for timeouts, leases and other intervals.
     ///
     /// Entry timestamps never decrease, even across leader changes, and advance at the rate of a
     /// monotonic clock. If the leader's wall clock jumps, they converge on it gradually, by at most
     /// 100 ms per second.
+    ///
+    /// **Cluster time is not the date.** After a clock error of one hour is corrected, cluster time
+    /// needs ten hours to converge. When the whole cluster restarts, it jumps forward to the wall
+    /// clock of the first leader, even if that clock is wrong, and it never jumps back. Don't
+    /// compare it with timestamps from other sources. If `apply` needs the date, put the proposer's
+    /// date into the command. Before an irreversible step, such as deleting old data, require that
+    /// a majority of the replicas has reported such a date.
     pub time: SystemTime,
 }
 

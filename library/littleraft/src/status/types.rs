@@ -27,7 +27,7 @@ pub struct Status {
     /// not when only the indices or the state of the network change.
     pub revision: u64,
     /// The cluster time, which is approximately the `Context::time` of a
-    /// command proposed now.
+    /// command proposed now. It can differ from the date for a long time after a clock was wrong.
     pub time: SystemTime,
     /// The replica's Raft state, such as leader, follower or candidate.
     pub state: State,
