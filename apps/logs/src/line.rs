@@ -90,16 +90,27 @@ impl Labels {
     }
 
     /// Builds the metadata for a line of this stream. Names are sanitized for use in queries, and
-    /// get the suffix `_extracted` if they collide with a stream label.
-    pub fn metadata(&self, metadata: impl IntoIterator<Item = (String, String)>) -> Self {
-        let rename = |(name, value): (String, String)| {
-            let name = metadata_name(&name);
-            match self.get(&name) {
-                Some(_) => (name + "_extracted", value),
-                None => (name, value),
+    /// get the suffix `_extracted` if they collide with a stream label. If different values have
+    /// the same name, the last one keeps it, as in Loki, and the others get a suffix such as `_2`.
+    pub fn metadata(&self, pairs: impl DoubleEndedIterator<Item = (String, String)>) -> Self {
+        let (mut metadata, mut suffixes) = (BTreeMap::new(), BTreeMap::new());
+        for (name, value) in pairs.rev() {
+            let mut name = metadata_name(&name);
+            if self.get(&name).is_some() {
+                name += "_extracted";
             }
-        };
-        metadata.into_iter().map(rename).collect()
+            let is_taken = |name: &str| {
+                self.get(name).is_some() || metadata.get(name).is_some_and(|other| *other != value)
+            };
+            if is_taken(&name) {
+                let suffixes = suffixes.entry(name.clone()).or_insert(2_u64..);
+                let mut names = suffixes.map(|suffix| format!("{name}_{suffix}"));
+                let free = names.find(|name| !is_taken(name));
+                name = free.expect("some suffix should be free");
+            }
+            metadata.insert(name, value);
+        }
+        metadata.into()
     }
 
     /// Returns whether there are no labels.
@@ -126,10 +137,10 @@ pub fn label_name(name: &str) -> String {
 /// Converts the name of metadata or of an OTLP attribute to a label name, as Loki does.
 pub fn metadata_name(name: &str) -> String {
     let name = label_name(name);
-    if name.starts_with(|c: char| c.is_ascii_digit()) {
-        format!("key_{name}")
-    } else {
+    if is_label_name(&name) {
         name
+    } else {
+        format!("key_{name}")
     }
 }
 

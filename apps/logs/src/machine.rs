@@ -1,5 +1,6 @@
 //! The state machine, which stores lines and publishes them to tail clients.
 
+use std::error::Error;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
@@ -26,6 +27,11 @@ pub const SAVE_EVERY: u64 = 50_000;
 /// every chunk would be too expensive, because the state file holds up to a million idempotency
 /// keys and can be larger than a chunk.
 const SAVE_EVERY_CHUNKS: usize = 4;
+/// The size above which a command is compressed. The lines of an OTLP request repeat the attributes
+/// of their resource, so they could otherwise exceed the maximum size of a command.
+const PLAIN_BYTES_MAX: usize = 8 << 20;
+/// The first byte of a compressed command, which is not the tag of any [`Command`].
+const COMPRESSED: u8 = 127;
 
 /// A replicated command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -46,7 +52,22 @@ pub enum Command {
 impl Command {
     /// Serializes the command.
     pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("command should serialize")
+        let plain = postcard::to_stdvec(self).expect("command should serialize");
+        if plain.len() <= PLAIN_BYTES_MAX {
+            return plain;
+        }
+        let compressed = snap::raw::Encoder::new().compress_vec(&plain);
+        let compressed = compressed.expect("command should be smaller than 4 GiB");
+        [&[COMPRESSED], &compressed[..]].concat()
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Result<Self, Box<dyn Error>> {
+        Ok(match bytes {
+            [COMPRESSED, rest @ ..] => {
+                postcard::from_bytes(&snap::raw::Decoder::new().decompress_vec(rest)?)?
+            }
+            plain => postcard::from_bytes(plain)?,
+        })
     }
 }
 
@@ -151,7 +172,7 @@ impl RawStateMachine for Machine {
         let now = unix_nanos(context.time);
         // Fail instead of skipping a command that cannot be decoded. A replica with a newer version
         // may be able to apply the command, so skipping it would make the replicas diverge.
-        let command = postcard::from_bytes(&command).map_err(|error| {
+        let command = Command::from_bytes(&command).map_err(|error| {
             let text = format!(
                 "cannot decode the command: {error}; upgrade this replica to a newer version"
             );

@@ -119,8 +119,16 @@ fn record(line: Value, labels: &Labels) -> Option<Record> {
     Some(Record {
         time: json_text(fields.next()?).parse().ok()?,
         text: json_text(fields.next()?),
-        metadata: labels.metadata(pairs(fields.next().unwrap_or_default())),
+        metadata: labels.metadata(fields.flat_map(metadata)),
     })
+}
+
+/// Converts a field after the text to metadata. It should be an object, but other values are kept.
+fn metadata(field: Value) -> Vec<(String, String)> {
+    match field {
+        Value::Null | Value::Object(_) => pairs(field).collect(),
+        other => vec![("metadata".to_owned(), json_text(other))],
+    }
 }
 
 fn pairs(object: Value) -> impl Iterator<Item = (String, String)> {
@@ -204,6 +212,8 @@ fn from_protobuf(body: &[u8]) -> Result<Streams, HttpError> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::memory::MemoryBudget;
 
@@ -241,6 +251,18 @@ mod tests {
         // `app` collides with a stream label.
         let expected = r#"{app_extracted="x", trace_id="9"}"#;
         assert_eq!(lines[1].metadata.to_string(), expected);
+    }
+
+    #[test]
+    fn no_metadata_is_dropped() {
+        let labels = json!({ "app": "a", "app_extracted": "b" });
+        let line = json!(["1", "", { "a.b": "1", "a_b": "2", "app": "3", "": "4" }, [5]]);
+        let body = json!({ "streams": [{ "stream": labels, "values": [line] }] });
+        let streams = from_json(body.to_string().as_bytes()).unwrap();
+        let expected = json!({
+            "a_b_2": "1", "a_b": "2", "app_extracted_2": "3", "key_": "4", "metadata": "[5]",
+        });
+        assert_eq!(json!(streams[0].1[0].metadata), expected);
     }
 
     #[test]

@@ -25,7 +25,7 @@ enum Reason {
         "missing or malformed labels: a stream needs at least one label, as in {{app=\"mail\"}}"
     )]
     NoLabels,
-    #[error("invalid name of a label or metadata; names must match [a-zA-Z_][a-zA-Z0-9_]*")]
+    #[error("invalid name of a label; names must match [a-zA-Z_][a-zA-Z0-9_]*")]
     InvalidName,
     #[error("labels too large: {0} bytes in memory (limit: {LABELS_BYTES_MAX})")]
     LargeLabels(usize),
@@ -111,8 +111,6 @@ fn line_reason(line: &Record, now: Time, age_max: Time) -> Option<Reason> {
     let bytes = line.text.len() + line.metadata.bytes();
     if bytes > LINE_BYTES_MAX {
         Some(Reason::TooLong(bytes))
-    } else if has_invalid_name(&line.metadata) {
-        Some(Reason::InvalidName)
     } else if line.time == MALFORMED_TIME {
         Some(Reason::Malformed)
     } else if line.time > now.saturating_add(FUTURE_MAX) {

@@ -3,7 +3,7 @@
 
 use std::io;
 
-use apps_common::shutdown;
+use apps_common::{shutdown, unix_nanos};
 use tokio::io::{
     AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader,
 };
@@ -13,7 +13,7 @@ use crate::body::IO_TIMEOUT;
 use crate::logs::StreamLimit;
 use crate::memory::MemoryPermit;
 use crate::service::Service;
-use crate::syslog;
+use crate::syslog::{self, Arrival};
 
 /// The size of the read buffer per connection. The buffer is large enough for a full rsyslog send
 /// window, unless the messages are long.
@@ -50,10 +50,14 @@ pub async fn serve(
         let frames = timeout(IO_TIMEOUT, read_batch(&mut stream, &mut permit)).await??;
         let lines = frames.iter().filter(|frame| frame.command == "syslog");
         service.catch_up().await.map_err(io::Error::other)?;
-        let (now, age_max) = (service.time(), service.policy().keep.age);
+        let arrival = Arrival {
+            date: service.time(),
+            cluster_time: unix_nanos(service.status().time),
+            age_max: service.policy().keep.age,
+        };
         let batches: Vec<_> = lines
             .clone()
-            .map(|frame| syslog::batch(&frame.data, now, age_max))
+            .map(|frame| syslog::batch(&frame.data, arrival))
             .collect();
         if !batches.is_empty() {
             // On failure, nothing is acknowledged, so the sender reconnects and resends the

@@ -76,7 +76,6 @@ async fn every_stored_label_can_be_named() {
         let (status, reason) = push(json!({ name: "x" }), json!({})).await;
         assert!(status == 400 && reason.contains("invalid name"), "{name}");
     }
-    assert_eq!(push(json!({ "a": "x" }), json!({ "": "x" })).await.0, 400);
     let metadata = json!({ "k8s.pod": "x", "2fa": "x" });
     assert_eq!(push(json!({ "_a1": "x" }), metadata).await.0, 204);
     let query = "query_range?query={_a1=%22x%22}|k8s_pod=%22x%22|key_2fa=%22x%22";

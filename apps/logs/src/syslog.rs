@@ -1,106 +1,225 @@
 //! Parses syslog messages (RFC 3164 and RFC 5424).
 
-use syslog_loose::{Variant, parse_message};
+use std::sync::LazyLock;
 
-use crate::line::{Batch, Labels, Record, Time, name};
+use regex::Regex;
+use syslog_loose::{Message, Protocol, Variant, parse_message};
+
+use crate::line::{Batch, Record, Time, name};
 use crate::rejection::{FUTURE_MAX, LINE_BYTES_MAX};
 
-/// The ID of the structured data element that holds a message's UUID.
-const ELEMENT: &str = "little-raft";
-/// The maximum length of a host or app name in bytes, as in RFC 5424.
-const NAME_BYTES_MAX: usize = 255;
+/// The start of the structured data element that holds a message's UUID.
+const UUID_ELEMENT: &str = "[little-raft uuid=\"";
+/// The maximum size of a header in bytes, which limits the size of the labels. A longer header is
+/// stored as part of the text.
+const HEADER_BYTES_MAX: usize = 1_024;
 
-/// Converts a message to a batch of one line. A missing, future or expired timestamp is replaced
-/// by `now`, because RELP cannot reject a line, and queries do not return expired lines.
-pub fn batch(message: &[u8], now: Time, age_max: Time) -> Batch {
-    let text = String::from_utf8_lossy(message);
-    let message = parse_message(text.trim_end(), Variant::Either);
+/// The times by which the timestamp of a message is validated.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Arrival {
+    /// The host's date.
+    pub date: Time,
+    /// The cluster time.
+    pub cluster_time: Time,
+    /// The retention period.
+    pub age_max: Time,
+}
+
+impl Arrival {
+    /// Replaces a missing, future or expired timestamp, because RELP cannot reject a line, and
+    /// queries do not return expired lines.
+    fn timestamp(self, sent: Option<Time>) -> Time {
+        match sent {
+            // The host's date may be the wrong one, and a line with that date would expire early.
+            Some(time) if time > self.date.saturating_add(FUTURE_MAX) => {
+                time.min(self.cluster_time).max(self.date)
+            }
+            Some(time) if time.saturating_add(self.age_max) >= self.date => time,
+            _ => self.date,
+        }
+    }
+}
+
+/// Converts a message to a batch of one line. The fields of the header become labels and metadata,
+/// and everything after it, including structured data, becomes the text.
+pub fn batch(message: &[u8], arrival: Arrival) -> Batch {
+    let message = String::from_utf8_lossy(message);
+    let message = message.strip_suffix('\n').unwrap_or(&message);
+    let (header, text) = split(message).unwrap_or_else(|| (parse(""), message));
+    let (uuid, text) = match header.protocol {
+        Protocol::RFC5424(_) => split_uuid(text),
+        Protocol::RFC3164 => ("", text),
+    };
+    let sent = header.timestamp.and_then(|time| time.timestamp_nanos_opt());
+    let sent = sent.and_then(|time| Time::try_from(time).ok());
+    let time = arrival.timestamp(sent);
+    let replaced = header.timestamp.filter(|_| sent != Some(time));
     let labels = [
-        ("job", Some("syslog")),
-        ("host", message.hostname),
-        ("app", message.appname),
-        ("level", message.severity.map(|severity| severity.as_str())),
+        ("job", Some("syslog".to_owned())),
+        ("host", header.hostname),
+        ("app", header.appname),
+        ("level", header.severity.map(|level| level.as_str().into())),
     ];
-    let labels = labels
-        .into_iter()
-        .filter_map(|(name, value)| Some((name.to_owned(), cut(value?, NAME_BYTES_MAX))));
-    let time = message
-        .timestamp
-        .and_then(|time| time.timestamp_nanos_opt());
-    let time = time.map(|time| time.max(0) as Time);
-    let valid = now.saturating_sub(age_max)..=now + FUTURE_MAX;
-    let time = time.filter(|time| valid.contains(time)).unwrap_or(now);
-    let elements = message
-        .structured_data
-        .iter()
-        .filter(|element| element.id == ELEMENT);
-    let has_uuid = elements
-        .flat_map(|element| element.params())
-        .any(|(key, uuid)| *key == "uuid" && !uuid.trim().is_empty());
-    // The key covers the whole message, because a misconfigured sender may repeat a UUID.
-    let name = has_uuid.then(|| name(text.as_bytes()));
-    let text = cut(message.msg.trim_start(), LINE_BYTES_MAX);
+    let metadata = [
+        ("facility", header.facility.map(|name| name.as_str().into())),
+        ("procid", header.procid.map(|id| id.to_string())),
+        ("msgid", header.msgid),
+        ("original_timestamp", replaced.map(|time| time.to_rfc3339())),
+    ];
+    let present = |(name, value): (&str, Option<String>)| Some((name.to_owned(), value?));
     let line = Record {
         time,
-        text,
-        metadata: Labels::default(),
+        text: text[..text.floor_char_boundary(LINE_BYTES_MAX)].to_owned(),
+        metadata: metadata.into_iter().filter_map(present).collect(),
     };
     Batch {
-        name,
+        // The key covers the whole message, because a misconfigured sender may repeat a UUID.
+        name: (!uuid.trim().is_empty()).then(|| name(message.as_bytes())),
         // Syslog timestamps may have a resolution of one second, and each message is a separate
         // batch, so identical lines are not necessarily duplicates. Only the UUID identifies a
         // duplicate.
         drops_repeated: false,
-        streams: vec![(labels.collect(), vec![line])],
+        streams: vec![(labels.into_iter().filter_map(present).collect(), vec![line])],
     }
 }
 
-fn cut(text: &str, max_bytes: usize) -> String {
-    text[..text.floor_char_boundary(max_bytes)].to_owned()
+/// Splits a message into its header and the rest, unless it has no valid header. The parser gets
+/// only the header, because it discards parts of a text that resemble structured data.
+fn split(message: &str) -> Option<(Message<String>, &str)> {
+    static HEADERS: LazyLock<[(Regex, &str); 2]> = LazyLock::new(|| {
+        let time = "[A-Za-z]{3} +[0-9]+( [0-9]{4})? [0-9:]+|[0-9]{4}-[^ ]+";
+        let host_and_tag = "( [^ ]+)?? [^ :]+:| [^ ]+";
+        let regex = |fields: &str| {
+            Regex::new(&format!("^(<[0-9]+>)?{fields}( |$)")).expect("regex should be valid")
+        };
+        // The parser of RFC 5424 requires structured data, for which `-` means none.
+        [
+            (regex("[0-9]+( +[^ ]+){5}"), " -"),
+            (regex(&format!(" *({time})({host_and_tag})?")), ""),
+        ]
+    });
+    HEADERS.iter().find_map(|(regex, suffix)| {
+        let header = regex
+            .find(message)
+            .filter(|found| found.len() <= HEADER_BYTES_MAX)?;
+        let fields = parse(&[header.as_str(), suffix].concat());
+        fields
+            .msg
+            .is_empty()
+            .then(|| (fields, &message[header.end()..]))
+    })
+}
+
+fn parse(header: &str) -> Message<String> {
+    parse_message(header, Variant::Either).into()
+}
+
+/// Splits what follows an RFC 5424 header into the UUID, which may be empty, and the text.
+fn split_uuid(rest: &str) -> (&str, &str) {
+    let element = rest.strip_prefix(UUID_ELEMENT);
+    let (uuid, text) = match element.and_then(|element| element.split_once("\"]")) {
+        Some(parts) => parts,
+        None if rest == "-" || rest.starts_with("- ") => ("", &rest[1..]),
+        None => return ("", rest),
+    };
+    // After the separator, rsyslog repeats the space that followed the tag of a local message.
+    let unpadded = text.strip_prefix("  ").or(text.strip_prefix(' '));
+    (uuid, unpadded.unwrap_or(text))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::line::Labels;
+
+    fn line(message: &str, arrival: Arrival) -> (Labels, Record) {
+        let (labels, mut lines) = batch(message.as_bytes(), arrival).streams.remove(0);
+        (labels, lines.remove(0))
+    }
+
+    fn text(message: &str) -> String {
+        line(message, Arrival::default()).1.text
+    }
 
     #[test]
-    fn both_syslog_formats_are_parsed() {
-        let new = br#"<13>1 2026-12-21T04:00:00.5+00:00 one mail - - [little-raft uuid="7"] sent"#;
-        let old = b"<11>Dec 21 04:00:00 one mail[12]: lost";
-        for (message, level, text, has_name) in [
-            (&new[..], "notice", "sent", true),
-            (old, "err", "lost", false),
+    fn header_becomes_labels_and_metadata() {
+        for (message, msgid) in [
+            ("<19>1 - one mail 12 ID7 - lost", Some("ID7")),
+            ("<19>Dec  1 04:00:00 one mail[12]: lost", None),
         ] {
-            let batch = batch(message, 0, 0);
-            assert_eq!(batch.name.is_some(), has_name);
-            let [(labels, lines)] = &batch.streams[..] else {
-                panic!("expected one stream: {batch:?}");
-            };
-            let expected = format!(r#"{{app="mail", host="one", job="syslog", level="{level}"}}"#);
-            assert_eq!((labels.to_string(), &lines[0].text[..]), (expected, text));
+            let (labels, line) = line(message, Arrival::default());
+            let expected = r#"{app="mail", host="one", job="syslog", level="err"}"#;
+            assert_eq!(labels.to_string(), expected);
+            let metadata = ["facility", "procid", "msgid"].map(|name| line.metadata.get(name));
+            assert_eq!(metadata, [Some("mail"), Some("12"), msgid]);
         }
     }
 
     #[test]
-    fn long_name_is_truncated() {
-        let message = format!("<13>1 - {} mail - - - sent", "x".repeat(100_000));
-        let batch = batch(message.as_bytes(), 0, 0);
-        let host = batch.streams[0].0.get("host");
-        assert_eq!(host.map(str::len), Some(NAME_BYTES_MAX));
+    fn text_is_unchanged() {
+        for header in [
+            "",
+            "<13>Dec 21 04:00:00 one shop[7]: ",
+            "<13>Dec 21 04:00:00 shop[7]: ",
+            "<13>2026-12-21T04:00:00.5+00:00 one shop: ",
+            "<13>1 - one shop 7 - -  ",
+            r#"<13>1 - one shop - - [little-raft uuid="7"]  "#,
+        ] {
+            for expected in [
+                "",
+                "[ERROR] disk failed",
+                "[main][WARN] pool is empty",
+                r#"[audit user="ada"] deleted 9 rows"#,
+                "- item",
+                "-5 degrees",
+                "error: none",
+                "  indented\n\tand padded ",
+            ] {
+                assert_eq!(text(&format!("{header}{expected}\n")), expected, "{header}");
+            }
+        }
+        assert_eq!(text("<13>Dec 21 04:00:00 one no tag"), "no tag");
+    }
+
+    #[test]
+    fn structured_data_is_part_of_the_text() {
+        for uuid in ["", r#"[little-raft uuid="7"]"#] {
+            for expected in [r#"[a@1 b="\]" b="2"][c] sent"#, "[not valid] sent"] {
+                assert_eq!(
+                    text(&format!("<13>1 - one mail - - {uuid}{expected}")),
+                    expected
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn invalid_or_long_header_is_part_of_the_text() {
+        for fields in ["never one", &format!("- {}", "x".repeat(HEADER_BYTES_MAX))] {
+            let message = format!("<13>1 {fields} mail - - - sent");
+            assert_eq!(text(&message), message);
+        }
     }
 
     #[test]
     fn future_or_expired_timestamp_is_replaced() {
-        let message = b"<13>1 2026-12-21T04:00:00+00:00 one mail - - - sent";
-        let sent = 1_797_825_600_000_000_000;
-        for (now, expected) in [
-            (sent + 5, sent),
-            (sent + 6, sent + 6),
-            (sent - FUTURE_MAX, sent),
-            (sent / 2, sent / 2),
+        let (sent, original) = (1_797_825_600_000_000_000, "2026-12-21T04:00:00+00:00");
+        for (date, cluster_time, expected) in [
+            (sent + 5, 0, sent),
+            (sent + 6, 0, sent + 6),
+            (sent - FUTURE_MAX, 0, sent),
+            (sent / 2, 0, sent / 2),
+            (sent / 2, sent + 1, sent),
         ] {
-            let batch = batch(message, now, 5);
-            assert_eq!(batch.streams[0].1[0].time, expected);
+            let arrival = Arrival {
+                date,
+                cluster_time,
+                age_max: 5,
+            };
+            let (_, line) = line(&format!("<13>1 {original} one mail - - - sent"), arrival);
+            assert_eq!(line.time, expected);
+            let original = (expected != sent).then_some(original);
+            assert_eq!(line.metadata.get("original_timestamp"), original);
         }
     }
 }

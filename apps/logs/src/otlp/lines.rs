@@ -32,7 +32,7 @@ const LABELS: [&str; 18] = [
 /// The memory limit for the lines of one request.
 const BYTES_MAX: usize = 96 << 20;
 
-/// Name-value pairs. If a name occurs twice, the last value wins.
+/// Name-value pairs, in which a name may occur several times.
 type Pairs = Vec<(String, String)>;
 
 /// The memory used by one request. It is tracked because a small request can expand without bound:
@@ -83,12 +83,14 @@ pub fn streams(request: ExportRequest, now: Time) -> Result<Streams, HttpError> 
 }
 
 /// Splits the attributes of a resource into labels and metadata.
-fn split(attributes: Pairs) -> (Labels, Pairs) {
-    let is_label = |(name, _): &(String, String)| LABELS.contains(&name.as_str());
-    let (labels, metadata): (Pairs, Pairs) = attributes.into_iter().partition(is_label);
+fn split(mut attributes: Pairs) -> (Labels, Pairs) {
+    let is_label = |name: &str| LABELS.contains(&name);
+    attributes.retain(|(name, value)| !(is_label(name) && value.is_empty()));
     let default = ("service_name".to_owned(), "unknown_service".to_owned());
-    let labels = labels.into_iter().filter(|(_, value)| !value.is_empty());
-    ([default].into_iter().chain(labels).collect(), metadata)
+    let labels = attributes.iter().filter(|(name, _)| is_label(name));
+    let labels: Labels = [default].into_iter().chain(labels.cloned()).collect();
+    attributes.retain(|(name, value)| labels.get(name) != Some(value));
+    (labels, attributes)
 }
 
 /// Returns the metadata that all lines of a scope share.
@@ -139,15 +141,14 @@ fn flatten(
     budget: &mut Budget,
 ) -> Result<Pairs, HttpError> {
     let mut pairs = Pairs::new();
-    for KeyValue { key, value } in attributes
-        .into_iter()
-        .filter(|attribute| !attribute.key.is_empty())
-    {
+    for KeyValue { key, value } in attributes {
         budget.spend(size_of::<(String, String)>() + prefix.len() + key.len())?;
         let name = metadata_name(&format!("{prefix}{}", lossy(key)));
         let value = value.unwrap_or_default();
         match value.value {
-            Some(Value::Map(map)) => pairs.extend(flatten(&(name + "_"), map.values, budget)?),
+            Some(Value::Map(map)) if !map.values.is_empty() => {
+                pairs.extend(flatten(&(name + "_"), map.values, budget)?)
+            }
             _ => pairs.push((name, value.into_text())),
         }
     }

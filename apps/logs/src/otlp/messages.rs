@@ -233,9 +233,12 @@ fn bytes<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
     Ok(json_text(Json::deserialize(from)?).into())
 }
 
-/// Parses a trace or span ID. An invalid one is treated as unset.
+/// Parses a trace or span ID. One that is not hexadecimal is read as Base64, which generic
+/// protobuf libraries produce, or else as raw bytes.
 fn id<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
-    Ok(hex::decode(bytes(from)?).unwrap_or_default())
+    let text = bytes(from)?;
+    let id = hex::decode(&text).or_else(|_| STANDARD.decode(&text));
+    Ok(id.unwrap_or(text))
 }
 
 /// Parses each record separately, so that validation rejects only the malformed ones.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{Format, JSON, PROTOBUF, lines};
 use crate::http::Client;
-use crate::line::Streams;
+use crate::line::{Streams, name};
 
 async fn export(client: &Client, kind: &str, encoding: &str, body: &[u8]) -> (StatusCode, String) {
     let request = Request::post("/otlp/v1/logs").header("content-type", kind);
@@ -130,6 +130,48 @@ fn resource_attributes_split_into_labels_and_metadata() {
 }
 
 #[test]
+fn no_attribute_is_dropped() {
+    let resource = [
+        ("service_name", "old"),
+        ("service.name", "new"),
+        ("id", "resource"),
+    ];
+    let resource = resource.map(|(key, value)| attribute(key, value));
+    let empty = json!({ "key": "map", "value": { "kvlistValue": {} } });
+    let attributes = [
+        attribute("id", "record"),
+        attribute("flags", "own"),
+        attribute("", "x"),
+        empty,
+    ];
+    let record = json!({ "flags": 1, "spanId": "AAECAwQFBgc=", "attributes": attributes });
+    let expected = json!({
+        "service_name_extracted": "old", "id": "record", "id_2": "resource", "flags": "1",
+        "flags_2": "own", "key_": "x", "map": "{}", "span_id": "0001020304050607",
+        "scope_name": "orders",
+    });
+    let streams = streams(&request(&resource, &[record]));
+    assert_eq!(json!(streams[0].1[0].metadata), expected);
+}
+
+/// Returns a text that Snappy cannot compress.
+fn incompressible(bytes: usize) -> String {
+    let part = |number: usize| hex::encode(name(&number.to_le_bytes()));
+    (0..bytes / 32).map(part).collect()
+}
+
+#[tokio::test]
+async fn default_batch_of_a_collector_is_accepted() {
+    let client = Client::new();
+    let now = client.service.time();
+    let resource = [attribute("process.command_line", &incompressible(2_200))];
+    let records = Vec::from_iter((0..8_192).map(|ago| record(now - ago, "sent")));
+    let response = export(&client, JSON, "identity", &request(&resource, &records)).await;
+    assert_eq!(response, (StatusCode::OK, "{}".to_owned()));
+    assert_eq!(client.service.local_logs().await.unwrap().size().0, 8_192);
+}
+
+#[test]
 fn service_name_and_timestamp_have_defaults() {
     let records = [json!({ "observedTimeUnixNano": "6" }), json!({})];
     let (labels, lines) = &streams(&request(&[], &records))[0];
@@ -172,7 +214,7 @@ fn every_body_type_converts_to_text() {
 #[tokio::test]
 async fn request_expansion_is_limited() {
     let client = Client::new();
-    let long = "x".repeat(200_000);
+    let long = incompressible(200_000);
     let resource = [attribute("host.name", &long)];
     let map = json!({ "kvlistValue": { "values": vec![attribute("a", ""); 1_000] } });
     let record = record(client.service.time(), "x");
