@@ -1,5 +1,6 @@
 //! The messages and limits that the endpoint and its clients share.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use littleraft::config::Timing;
@@ -42,6 +43,8 @@ pub(crate) struct Report {
     pub committed: u64,
     pub applied: u64,
     pub members: Vec<Member>,
+    /// The actual addresses of the members that are not at their recorded ones.
+    pub moved: BTreeMap<ReplicaId, String>,
     pub timing: Timing,
     /// The reason why the replica is unhealthy, if it is.
     pub problem: Option<String>,
@@ -58,6 +61,7 @@ impl Report {
             committed: status.committed,
             applied: status.applied,
             members: status.members.to_vec(),
+            moved: status.moved.clone(),
             timing: status.cluster_timing.unwrap_or(status.timing),
             problem: problem(status),
         }
@@ -76,9 +80,16 @@ fn problem(status: &Status) -> Option<String> {
         Some(format!("snapshots fail: {error}"))
     } else if let Some(mismatch) = status.digest_mismatch.filter(|found| found.is_outvoted) {
         Some(mismatch.to_string())
+    } else if let Some(address) = status.moved.get(&status.id) {
+        Some(describe_move(status.id, address))
     } else if !status.is_voter {
         Some("not a voter yet".into())
     } else {
         status.leader.is_none().then(|| "no leader".into())
     }
+}
+
+/// Describes the problem of a member that runs at `address` instead of its recorded address.
+pub(crate) fn describe_move(id: ReplicaId, address: &str) -> String {
+    format!("moved to {address}; run `member update {id}={address}`")
 }

@@ -1,8 +1,8 @@
-//! Tests TLS and shutdown.
+//! Tests TLS, shutdown and moved replicas.
 
 use std::fs;
 use std::io::{Read, Write, read_to_string};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 
 use apps_common::Connector;
 
@@ -46,6 +46,28 @@ fn requests_are_forwarded_with_peer_certificates() {
     }
     let error = cluster.run_for(1, &["serve", "--listen=", SERVER[0], SERVER[1]]);
     assert!(error.unwrap_err().contains("--peer-cert-file"));
+}
+
+#[test]
+fn moved_leader_is_reachable_after_member_update() {
+    let cluster = Archived::new(SQL, 1);
+    let first = cluster.serve_one(1, &[]);
+    let new = free_address();
+    let old = SocketAddr::from(([127, 0, 0, 2], new.port()));
+    let second = cluster.join(2, old, &[]);
+    eventually(|| cluster.run(&["move-leader", "2"]));
+    drop(second);
+    let _second = cluster.join(2, new, &[]);
+    eventually(|| {
+        cluster.run(&["move-leader", "2"])?;
+        let (_, health) = first.call("GET /health", "");
+        ensure(health.contains("cannot forward to the leader"), health)
+    });
+    assert!(cluster.run(&["status"]).is_err());
+
+    eventually(|| cluster.run(&["member", "update", &format!("2={new}")]));
+    eventually(|| write(&Connector::default(), &first));
+    eventually(|| cluster.run(&["status"]));
 }
 
 #[test]

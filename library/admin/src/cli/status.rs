@@ -8,6 +8,7 @@ use super::Error;
 use super::client::Client;
 use super::member::describe;
 use super::output::{Output, table};
+use crate::protocol::describe_move;
 
 const HEALTHY: &str = "ok";
 
@@ -51,7 +52,12 @@ async fn row(client: &Client, member: &Member) -> Value {
             row["applied"] = report.applied.into();
             row["health"] = report.problem.as_deref().unwrap_or(HEALTHY).into();
         }
-        Err(reason) => row["health"] = reason.into(),
+        Err(reason) => {
+            // The admin port was tried on the recorded host, which the member may have left.
+            let moved = client.report().moved.get(&member.id);
+            let moved = moved.map(|address| describe_move(member.id, address));
+            row["health"] = moved.unwrap_or(reason).into();
+        }
     }
     row
 }

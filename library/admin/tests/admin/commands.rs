@@ -105,6 +105,35 @@ fn endpoints_of_different_clusters_are_rejected() {
 }
 
 #[test]
+fn status_shows_a_moved_member_until_it_is_updated() {
+    let hosts = Hosts::new();
+    let [first, second] = hosts.cluster::<Counter, 2>();
+    // No admin port is open on the old host, so only `--endpoints` leads to the moved member.
+    let third = Node::<Counter>::start(hosts.joining(3, 1).address("127.0.0.2:3"));
+    third.await_status(|status| status.is_voter);
+    drop(third);
+    let third = Node::start(hosts.joining(3, 1));
+
+    let remedy = "member update 3=127.0.0.1:3";
+    for node in [&first, &second, &third] {
+        until("the remedy is shown", || {
+            let outcome = hosts.run_at(node, "status");
+            let is_shown = outcome.stdout().contains(&format!("run `{remedy}`"));
+            is_shown.then(|| outcome.assert_fails("replicas are healthy"))
+        });
+    }
+    until("the address is recorded", || {
+        hosts
+            .run_at(&first, remedy)
+            .0
+            .status
+            .success()
+            .then_some(())
+    });
+    hosts.healthy_status(&first, "");
+}
+
+#[test]
 fn commands_reach_a_nested_router() {
     let service = Service::start(admin(), true, false);
     let (hosts, node) = (&service.hosts, &service.node);

@@ -45,6 +45,7 @@ impl<M: RawStateMachine> Node<'_, M> {
             &core.raft,
             core.time_ahead(),
             self.peers.others_form_majority,
+            &self.peers.moved,
             self.peers.rejected.as_ref(),
         );
         self.apply(core, outputs.apply);

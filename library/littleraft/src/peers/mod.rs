@@ -11,7 +11,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use littleraft_core::message::{Body, Ping};
-use littleraft_core::{Input, Member, MemberId, Message, Raft};
+use littleraft_core::{Input, Member, MemberId, Message, Raft, ReplicaId};
 
 use self::addresses::AddressBook;
 use self::health::Health;
@@ -37,6 +37,8 @@ pub(crate) struct Peers {
     health: Health,
     /// Whether the cluster could commit without this replica, as of the last pings.
     pub(crate) others_form_majority: bool,
+    /// The actual addresses of the members that have moved, as of the last pings.
+    pub(crate) moved: BTreeMap<ReplicaId, String>,
     /// The last rejection of this replica by a peer, while no leader is known.
     pub(crate) rejected: Option<Rejected>,
     /// The recent warnings about misconfigured peers, and when each may be repeated.
@@ -67,6 +69,7 @@ impl Peers {
             addresses,
             health,
             others_form_majority: false,
+            moved: BTreeMap::new(),
             rejected: None,
             warnings: BTreeMap::new(),
         }
@@ -196,6 +199,7 @@ impl Peers {
             self.send(raft.message(to, Body::Ping(ping.into())));
         }
         self.update_majority(raft);
+        self.moved = self.addresses.moved();
         if let Some(recorded) = self.addresses.moved_from() {
             let text = format!(
                 "the membership lists this replica at {recorded}, which is not its address; change \

@@ -1,6 +1,7 @@
 //! The status of a replica, and notifications about its changes.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -252,11 +253,13 @@ impl SharedStatus {
         raft: &Raft,
         time_ahead: u64,
         others_form_majority: bool,
+        moved: &BTreeMap<ReplicaId, String>,
         rejected: Option<&Rejected>,
     ) {
         let mut inner = self.lock();
         inner.publish(raft, time_ahead, rejected);
         inner.status.others_form_majority = others_form_majority;
+        inner.status.moved.clone_from(moved);
         drop(inner);
         self.evaluate_conditions();
     }

@@ -86,6 +86,9 @@ pub struct Status {
     /// The members to which the transport has no connection, each with the last error.
     #[serde(serialize_with = "as_texts")]
     pub disconnected: BTreeMap<ReplicaId, Arc<str>>,
+    /// The members, including this replica, that run at another address than their recorded one,
+    /// each with its actual address. It is updated about once per second.
+    pub moved: BTreeMap<ReplicaId, String>,
     /// The most recent error with which a peer rejected this replica or its connection. This
     /// field is set only while this replica has no leader.
     #[serde(serialize_with = "as_text")]
@@ -197,6 +200,7 @@ impl Status {
             max_fsync_latency: Duration::ZERO,
             election_timeout: timing.election,
             disconnected: BTreeMap::new(),
+            moved: BTreeMap::new(),
             rejected: None,
             joining: None,
             repair: None,

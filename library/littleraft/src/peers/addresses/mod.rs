@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use littleraft_core::message::{Body, Ping};
-use littleraft_core::{Member, MemberId, Message};
+use littleraft_core::{Member, MemberId, Message, ReplicaId};
 
 use self::peer::Peer;
 use crate::identity::{is_same_address, is_valid_address};
@@ -102,6 +102,17 @@ impl AddressBook {
     pub(crate) fn moved_from(&self) -> Option<&str> {
         let is_same = is_same_address(self.advertised.as_ref()?, &self.recorded);
         (!is_same && !self.recorded.is_empty()).then_some(&self.recorded)
+    }
+
+    /// Returns the actual address of each member that is not running at its recorded one.
+    pub(crate) fn moved(&self) -> BTreeMap<ReplicaId, String> {
+        let others = self.peers.iter().filter_map(|(id, peer)| {
+            let (recorded, actual) = (peer.recorded()?, &**peer.confirmed()?);
+            (!is_same_address(recorded, actual)).then(|| (id.replica, actual.to_owned()))
+        });
+        let own = self.moved_from().and_then(|_| self.advertised.clone());
+        let own = own.map(|actual| (self.id.replica, actual));
+        others.chain(own).collect()
     }
 
     /// Returns when [`begin_round`](Self::begin_round) is due.
