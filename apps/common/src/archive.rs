@@ -2,7 +2,6 @@
 
 use std::io::stderr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use littleraft::Replica;
 use littleraft::config::Config;
@@ -18,12 +17,10 @@ use crate::metrics::ARCHIVE_GAUGES;
 /// catch up after an election or an outage of the object store. Documented in
 /// `apps/docs/archive.md`.
 const LOG_BYTES: u64 = 128 << 20;
-/// The maximum time that a reader of the archive waits for the latest writes to be archived.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A handle to the archive that a replica writes to while it is the leader. The default handle has
 /// archiving disabled. Cloning is cheap.
-pub struct ArchiveHandle<M: RawStateMachine>(Option<(Archive, Arc<Archiver<M>>)>);
+pub struct ArchiveHandle<M: RawStateMachine>(Option<Arc<Archiver<M>>>);
 
 impl<M: RawStateMachine> ArchiveHandle<M> {
     /// Starts the archiver if there is an archive. `revision` returns the revision counter of the
@@ -40,13 +37,12 @@ impl<M: RawStateMachine> ArchiveHandle<M> {
             return Ok(Self::default());
         };
         let archiver = archive.write_with_revisions(replica, settings, revision)?;
-        let own = archive.of_cluster(replica.status().cluster_id);
-        Ok(Self(Some((own, Arc::new(archiver)))))
+        Ok(Self(Some(Arc::new(archiver))))
     }
 
     /// Returns the archiver's status, or `None` if archiving is disabled.
     pub fn status(&self) -> Option<Status> {
-        self.0.as_ref().map(|(_, archiver)| archiver.status())
+        self.0.as_ref().map(|archiver| archiver.status())
     }
 
     /// Returns the names and values of the archiver's metrics, or nothing if archiving is disabled.
@@ -57,18 +53,9 @@ impl<M: RawStateMachine> ArchiveHandle<M> {
             .filter_map(move |gauge| Some((gauge.name, (gauge.value)(status.as_ref()?))))
     }
 
-    /// Returns this cluster's archive, if any. On the leader, this method first waits up to several
-    /// seconds for the latest writes to be archived.
-    pub fn flushed(&self) -> Option<Archive> {
-        let (archive, archiver) = self.0.as_ref()?;
-        // If the flush fails, earlier points in time can still be restored.
-        archiver.flush(FLUSH_TIMEOUT);
-        Some(archive.clone())
-    }
-
     /// Archives the remaining writes and stops the archiver.
     pub fn stop(&self) {
-        if let Some((_, archiver)) = &self.0 {
+        if let Some(archiver) = &self.0 {
             archiver.stop();
         }
     }

@@ -50,7 +50,7 @@ pub use metrics::{Metrics, Scrape};
 pub use options::{ReplicaOptions, Started};
 pub use port::{Connection, Port, bind};
 pub use process::Process;
-pub use replay::{REPLAY, ReplayError, ReplayedState, Restorable};
+pub use replay::{ReplayError, ReplayedState, Restorable};
 pub use restore::{RestoreMode, RestoreOptions};
 pub use restore_command::RestoreCommand;
 pub use status::StatusChanges;

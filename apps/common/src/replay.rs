@@ -15,8 +15,6 @@ use littleraft_archive::{Archive, ArchiveError, PastState, RecoveryTarget};
 use tempfile::TempDir;
 use thiserror::Error;
 
-/// The name prefix of the temporary directories.
-pub const REPLAY: &str = "replay-";
 /// The maximum number of snapshots from which a replay is attempted for one point in time. The
 /// older the snapshot, the more entries must be replayed.
 const SNAPSHOTS_MAX: usize = 3;
@@ -138,7 +136,7 @@ impl<M: RawStateMachine> ReplayedState<M> {
         create: impl Fn(&Path) -> io::Result<M>,
     ) -> Result<Self, ReplayError> {
         let dir = tempfile::Builder::new()
-            .prefix(REPLAY)
+            .prefix("replay-")
             .permissions(Permissions::from_mode(0o700))
             .tempdir_in(parent)?;
         let attempt = dir.path().join("state");
@@ -158,7 +156,7 @@ impl<M: RawStateMachine> ReplayedState<M> {
 impl ReplayError {
     /// Returns whether this error means that the archive is readable, but the requested point in
     /// time is missing or ambiguous.
-    pub fn is_target_unavailable(&self) -> bool {
+    fn is_target_unavailable(&self) -> bool {
         use ArchiveError::{Ambiguous, AmbiguousTime, Empty, Gap, TargetNotFound};
         matches!(
             self,

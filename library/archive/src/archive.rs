@@ -18,8 +18,6 @@ pub struct Archive {
     pub(crate) bucket: Bucket,
     /// The timeline to which lookups are restricted.
     pub(crate) only: Option<TimelineId>,
-    /// If set, lookups only consider the timelines of this cluster.
-    pub(crate) cluster: Option<u64>,
     /// An exclusive upper bound on the snapshots that a replay may use.
     pub(crate) before: Option<SnapshotName>,
     /// The time from which a replay to the newest state starts.
@@ -63,7 +61,6 @@ impl Archive {
         Self {
             bucket,
             only: None,
-            cluster: None,
             before: None,
             since: None,
             wall: SystemTime::now,
@@ -82,14 +79,6 @@ impl Archive {
     /// recovery target.
     pub fn in_timeline(mut self, id: TimelineId) -> Self {
         self.only = Some(id);
-        self
-    }
-
-    /// Restricts lookups to the timelines of one cluster. If that cluster was created by a restore
-    /// and the target is earlier than the restore, the timelines of the source cluster are used
-    /// instead.
-    pub fn of_cluster(mut self, id: u64) -> Self {
-        self.cluster = Some(id);
         self
     }
 

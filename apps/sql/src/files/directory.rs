@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use apps_common::REPLAY;
 use tempfile::NamedTempFile;
 
 /// The subdirectory that holds the database files.
@@ -24,8 +23,7 @@ pub fn aux_path(database: &Path, suffix: &str) -> PathBuf {
     path.into()
 }
 
-/// Creates the directory if it is missing, and removes leftover temporary files and replay
-/// directories.
+/// Creates the directory if it is missing, and removes leftover temporary files.
 ///
 /// # Errors
 /// Returns an error if an I/O operation fails.
@@ -35,9 +33,6 @@ pub fn prepare(directory: &Path) -> io::Result<()> {
     builder.create(directory.join(DATABASES))?;
     for path in files_with_prefix(directory, TEMP_PREFIX)? {
         fs::remove_file(path)?;
-    }
-    for path in files_with_prefix(directory, REPLAY)? {
-        fs::remove_dir_all(path)?;
     }
     // A previous process may have been killed after renaming a file but before syncing the
     // directory.

@@ -7,7 +7,6 @@ use std::time::Duration;
 use apps_common::Connector;
 use axum::http::HeaderName;
 use littleraft::membership::ReplicaId;
-use tokio::sync::Semaphore;
 
 use crate::http::peers::Peers;
 use crate::service::Service;
@@ -51,7 +50,4 @@ pub struct Api {
     /// The last term in which this replica, as the leader, had applied all entries of earlier
     /// terms.
     pub(super) caught_up_term: AtomicU64,
-    /// Allows one restore at a time, because each archive replay needs disk space for all
-    /// databases.
-    pub(super) restoring: Arc<Semaphore>,
 }

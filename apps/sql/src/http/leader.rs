@@ -117,8 +117,8 @@ fn is_stale_read(headers: &HeaderMap) -> Result<bool, Failure> {
     }
 }
 
-/// Middleware that forwards an upload or restore request to the leader, where the request is queued
-/// like any other write. The request is not retried, because its body is not buffered.
+/// Middleware that forwards an upload to the leader, where it is queued like any other write. The
+/// request is not retried, because its body is not buffered.
 pub async fn forward_upload(
     State(api): State<Arc<Api>>,
     request: Request,

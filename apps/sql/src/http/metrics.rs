@@ -69,9 +69,8 @@ fn add_databases(scrape: &Scrape, databases: &[Description]) {
             statements
                 .with_label_values(name)
                 .inc_by(database.statements);
-        }
-        if let Some(statement) = database.slowest.first() {
-            slowest.with_label_values(name).set(statement.seconds);
+            let seconds = database.slowest.as_secs_f64();
+            slowest.with_label_values(name).set(seconds);
         }
         if database.damage.is_some() {
             damaged.with_label_values(name).set(1.0);

@@ -28,7 +28,6 @@ mod pipes;
 pub mod policy;
 mod repair;
 mod response;
-mod restore;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -45,12 +44,9 @@ use apps_common::Metrics;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::handler::Handler;
-use axum::http::header::CONTENT_SECURITY_POLICY;
 use axum::middleware::{from_fn, from_fn_with_state};
-use axum::response::{Html, IntoResponse};
 use axum::routing::{delete, get, post};
 use littleraft_admin::announce_port;
-use tokio::sync::Semaphore;
 
 use crate::http::access::{for_database, for_operator};
 pub use crate::http::api::{Api, ApiOptions};
@@ -78,7 +74,6 @@ impl Api {
             options,
             streams,
             caught_up_term: AtomicU64::default(),
-            restoring: Arc::new(Semaphore::new(1)),
         })
     }
 
@@ -118,13 +113,7 @@ impl Api {
             .route("/v1/batch", v1)
             .route_layer(for_database)
             .route("/file", files);
-        // A restore request is never retried, because a retry could undo writes that clients made
-        // after the first attempt.
-        let restore = post(restore::restore)
-            .route_layer(from_fn_with_state(budget.clone(), collect))
-            .route_layer(from_fn_with_state(Arc::clone(&self), forward_upload));
         let of_operator = at_leader(namespaces())
-            .route("/v1/namespaces/{name}/restore", restore)
             .route("/metrics", get(metrics::metrics))
             .route("/replica/{cluster}/ready", get(health::for_follower))
             .route("/replica/{cluster}/databases", get(repair::inventory))
@@ -141,7 +130,6 @@ impl Api {
             .route("/v2", get(|| async {}))
             .route("/v3", get(|| async {}))
             .route("/health", get(health::health))
-            .route("/", get(overview))
             .fallback(names::not_found)
             .method_not_allowed_fallback(names::wrong_method)
             .layer(from_fn_with_state(
@@ -165,12 +153,4 @@ fn namespaces() -> Router<Arc<Api>> {
         .route("/v1/namespaces/{name}/create", post(create))
         .route("/v1/namespaces/{name}/fork/{to}", post(fork))
         .route("/v1/namespaces/{name}/config", get(show).post(configure))
-}
-
-/// Serves the dashboard. The HTML contains no data; its script fetches the data with the token that
-/// the user enters.
-async fn overview() -> impl IntoResponse {
-    let policy = "default-src 'none'; connect-src 'self'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; frame-ancestors 'none'";
-    let page = Html(include_str!("overview.html"));
-    ([(CONTENT_SECURITY_POLICY, policy)], page)
 }

@@ -77,7 +77,7 @@ pub fn check(name: &str) -> Result<(), Failure> {
 pub async fn not_found() -> Response {
     let text = "unknown endpoint; clients connect to http://HOST:PORT/dev/NAME/, including the \
          trailing slash. Other endpoints: /dev/NAME/file, /v1/namespaces, and /create, \
-         /fork/TO, /restore and /config under /v1/namespaces/NAME";
+         /fork/TO and /config under /v1/namespaces/NAME";
     reject(StatusCode::NOT_FOUND, Failure::invalid(text))
 }
 

@@ -1,12 +1,12 @@
 //! The management API. It uses the paths of sqld, which calls a database a *namespace*.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use bytesize::ByteSize;
-use littleraft_archive::time::Utc;
 use serde::{Deserialize, Deserializer, Serialize};
 use tokio::task::spawn_blocking;
 
@@ -14,17 +14,18 @@ use crate::failure::Failure;
 use crate::files::directory::free_bytes;
 use crate::http::api::Api;
 use crate::http::calls::parse;
-use crate::http::restore::{self, SPARE_BYTES, Timestamp};
 use crate::http::{access, names};
 use crate::service::Service;
 use crate::state::catalog::{NewSettings, Record};
 use crate::state::command::{Action, Command};
 use crate::statements::call::Origin;
-use crate::statements::statistics::SlowStatement;
 use crate::sync::lock;
 
 /// A shorter token could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
+/// The disk space that must remain free after a fork, so that the leader can still write its Raft
+/// log.
+const SPARE_BYTES: u64 = 256 << 20;
 
 /// A settings update, in which `null` restores a setting's default. Unknown fields are rejected,
 /// because ignoring a setting that is meant to protect the database would be unsafe.
@@ -39,8 +40,6 @@ struct Config {
     token: Option<Option<String>>,
     #[serde(deserialize_with = "given")]
     previous_token: Option<Option<String>>,
-    /// Only valid for a fork.
-    timestamp: Option<Timestamp>,
 }
 
 fn given<'de, T: Deserialize<'de>, D: Deserializer<'de>>(from: D) -> Result<Option<T>, D::Error> {
@@ -59,8 +58,9 @@ pub struct Description {
     has_token: bool,
     /// The number of statements executed on this replica since startup.
     pub statements: u64,
-    /// The slowest of those statements.
-    pub slowest: Vec<SlowStatement>,
+    /// The duration of the slowest of those statements.
+    #[serde(skip)]
+    pub slowest: Duration,
     /// A description of the corruption in the local file, or `None` if the file is intact.
     pub damage: Option<String>,
 }
@@ -91,31 +91,13 @@ fn describe(service: &Service, name: String, record: &Record) -> Option<Descript
 #[derive(Serialize)]
 pub struct List {
     namespaces: Vec<Description>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    archive: Option<ArchiveStatus>,
-}
-
-/// The status of the archive. All fields are `null` or empty while it is healthy.
-#[derive(Serialize)]
-struct ArchiveStatus {
-    behind_since: Option<String>,
-    error: Option<String>,
-    problems: Vec<String>,
 }
 
 /// Lists all databases.
 pub async fn list(State(api): State<Arc<Api>>) -> Result<Json<List>, Failure> {
     api.service.barrier().await?;
-    let archive = api.service.archiving.status().map(|status| ArchiveStatus {
-        behind_since: status.behind_since.map(|since| Utc(since).to_string()),
-        problems: status.problems(),
-        error: status.error,
-    });
     let namespaces = spawn_blocking(move || describe_all(&api.service)).await?;
-    Ok(Json(List {
-        namespaces,
-        archive,
-    }))
+    Ok(Json(List { namespaces }))
 }
 
 /// Describes one database.
@@ -138,7 +120,7 @@ pub async fn create(
     body: Bytes,
 ) -> Result<(), Failure> {
     names::check(&name)?;
-    let action = Action::Create(name, settings(&api, config(&body)?)?);
+    let action = Action::Create(name, settings(&api, &body)?);
     spawn_blocking(move || dispatch(&api.service, action, origin)).await?
 }
 
@@ -150,7 +132,7 @@ pub async fn configure(
     body: Bytes,
 ) -> Result<(), Failure> {
     names::check(&name)?;
-    let action = Action::Configure(name, settings(&api, config(&body)?)?);
+    let action = Action::Configure(name, settings(&api, &body)?);
     spawn_blocking(move || dispatch(&api.service, action, origin)).await?
 }
 
@@ -164,8 +146,7 @@ pub async fn remove(
     spawn_blocking(move || dispatch(&api.service, Action::Delete(name), origin)).await?
 }
 
-/// Copies a database. If the request body contains a `timestamp`, the copy has the state of the
-/// source database at that time. Otherwise, it has the state at some point during this request.
+/// Copies a database. The copy has the state of the source at some point during this request.
 pub async fn fork(
     State(api): State<Arc<Api>>,
     Extension(origin): Extension<Origin>,
@@ -173,14 +154,10 @@ pub async fn fork(
     body: Bytes,
 ) -> Result<(), Failure> {
     names::check(&name).and(names::check(&to))?;
-    let mut config = config(&body)?;
-    let (timestamp, settings) = (config.timestamp.take(), settings(&api, config)?);
+    let settings = settings(&api, &body)?;
     api.service.barrier().await?;
     if api.service.find(&to).is_some() {
         return Err(Failure::exists(&to));
-    }
-    if let Some(at) = timestamp {
-        return restore::fork(api, (name, at), (to, settings), origin).await;
     }
     let (source, record) = api
         .service
@@ -199,20 +176,8 @@ pub(super) fn dispatch(service: &Service, action: Action, origin: Origin) -> Res
     service.dispatch(Command { action, receipts }, origin.term)
 }
 
-fn config(body: &[u8]) -> Result<Config, Failure> {
-    if body.is_empty() {
-        Ok(Config::default())
-    } else {
-        parse(body)
-    }
-}
-
-fn settings(api: &Api, config: Config) -> Result<NewSettings, Failure> {
-    if config.timestamp.is_some() {
-        return Err(Failure::invalid(
-            "only /fork/TO and /restore accept a timestamp",
-        ));
-    }
+fn settings(api: &Api, body: &[u8]) -> Result<NewSettings, Failure> {
+    let config: Config = parse(if body.is_empty() { b"{}" } else { body })?;
     for token in config.token.iter().chain(&config.previous_token).flatten() {
         check_token(api, token)?;
     }

@@ -226,17 +226,17 @@ fn size_limit_is_enforced() {
 #[test]
 fn metrics_and_config_report_each_database() {
     let database = Database::new();
-    let slow = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 900000) SELECT count(*) FROM n";
-    database.call(&["SELECT 1", slow, "SELECT 2"]);
+    database.call(&["SELECT 1", "SELECT 2", "SELECT 3"]);
     let page = String::from_utf8(database.send("GET", "/metrics", ()).1.into())
         .expect("metrics should be UTF-8");
     for line in [
         "bytes{database=\"default\"} 8192\n",
         "statements_total{database=\"default\"} 3\n",
+        "slowest_statement_seconds{database=\"default\"} ",
     ] {
         assert!(page.contains(line), "{page}");
     }
     let call = "GET /v1/namespaces/default/config";
     let (_, described) = database.with_header(call, ("accept", "*/*"), String::new());
-    assert_eq!(described["slowest"][0]["sql"], slow);
+    assert_eq!(described["statements"], 3);
 }

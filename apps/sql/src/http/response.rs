@@ -20,9 +20,9 @@ pub fn reject(status: StatusCode, failure: Failure) -> Response {
 pub fn status_of(code: &str) -> StatusCode {
     match code {
         "AUTH_REJECTED" => StatusCode::UNAUTHORIZED,
-        "NAMESPACE_NOT_FOUND" | "MOMENT_NOT_FOUND" => StatusCode::NOT_FOUND,
+        "NAMESPACE_NOT_FOUND" => StatusCode::NOT_FOUND,
         "OUTCOME_UNKNOWN" => StatusCode::BAD_GATEWAY,
-        "NO_LEADER" | "LEADER_FAILED" | "SQLITE_BUSY" | "DATABASE_CORRUPT" | "ARCHIVE_FAILED" => {
+        "NO_LEADER" | "LEADER_FAILED" | "SQLITE_BUSY" | "DATABASE_CORRUPT" => {
             StatusCode::SERVICE_UNAVAILABLE
         }
         _ => StatusCode::BAD_REQUEST,

@@ -9,18 +9,17 @@ pub mod export;
 #[cfg(test)]
 mod tests;
 
+use std::error::Error;
 use std::io::ErrorKind::InvalidData;
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
-use std::time::SystemTime;
 
-use apps_common::{ReplayError, ReplayedState, Restorable};
+use apps_common::{ReplayedState, Restorable};
 use littleraft_admin::cli::{self, RestoreArgs};
 use littleraft_archive::time::Utc;
 use littleraft_archive::{Archive, RecoveryTarget};
 use tempfile::NamedTempFile;
 
-use crate::failure::Failure;
 use crate::files::directory::create_temp_file;
 use crate::files::pages::PagesError;
 use crate::files::view::View;
@@ -32,8 +31,6 @@ use crate::sync::lock;
 pub struct ArchivedDatabase {
     /// The content, as a plain SQLite file.
     pub file: NamedTempFile,
-    /// The size and settings.
-    pub record: Record,
     /// The point in time, formatted for display.
     pub moment: String,
 }
@@ -50,19 +47,24 @@ impl ArchivedDatabase {
         name: &str,
         moment: RecoveryTarget<Machine>,
         dir: &Path,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, Box<dyn Error>> {
         let check_one = |machine: &Machine| match find(machine, name) {
             Some(record) => check(machine, name, &record),
             None => Ok(()),
         };
         let replayed = ReplayedState::new(archive, moment, dir, check_one)?;
         let machine = replayed.past.machine();
-        let record = find(machine, name).ok_or_else(|| missing(name, replayed.past.time))?;
+        let missing = || {
+            format!(
+                "database `{name}` did not exist at {}",
+                Utc(replayed.past.time)
+            )
+        };
+        let record = find(machine, name).ok_or_else(missing)?;
         let file = create_temp_file(dir)?;
         copy(&view(machine, name, &record)?, &file)?;
         Ok(Self {
             file,
-            record,
             moment: replayed.to_string(),
         })
     }
@@ -92,16 +94,6 @@ impl Restorable for Machine {
             Ok(())
         } else {
             Err(io::Error::new(InvalidData, corruption.join(", and ")))
-        }
-    }
-}
-
-impl From<ReplayError> for Failure {
-    fn from(error: ReplayError) -> Self {
-        if error.is_target_unavailable() {
-            Self::new("MOMENT_NOT_FOUND", error.to_string())
-        } else {
-            Self::new("ARCHIVE_FAILED", error.to_string())
         }
     }
 }
@@ -137,9 +129,4 @@ fn copy(view: &View, file: &NamedTempFile) -> io::Result<()> {
     let mut out = BufWriter::new(file.as_file());
     view.write_plain(&mut out)?;
     out.flush()
-}
-
-fn missing(name: &str, time: SystemTime) -> Failure {
-    let text = format!("database `{name}` did not exist at {}", Utc(time));
-    Failure::new("NAMESPACE_NOT_FOUND", text)
 }

@@ -1,5 +1,6 @@
 //! Tests archived snapshots from which a database cannot be replayed.
 
+use std::error::Error;
 use std::io::{self, Read};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
@@ -11,7 +12,6 @@ use littleraft_archive::{Archive, Archiver, RecoveryTarget, Settings};
 use tempfile::TempDir;
 
 use super::ArchivedDatabase;
-use crate::failure::Failure;
 use crate::files::new_file::NewFile;
 use crate::files::pages::PagesError;
 use crate::files::view::View;
@@ -152,7 +152,11 @@ impl TestCluster {
         self.apply(action);
     }
 
-    fn row(&self, name: &str) -> Result<String, Failure> {
+    fn row(&self, name: &str) -> Result<String, String> {
+        self.try_row(name).map_err(|error| error.to_string())
+    }
+
+    fn try_row(&self, name: &str) -> Result<String, Box<dyn Error>> {
         let past =
             ArchivedDatabase::fetch(&self.archive, name, RecoveryTarget::Newest, self.dir.path())?;
         let file = rusqlite::Connection::open(past.file.path())?;
@@ -209,8 +213,7 @@ fn corrupt_database_is_rejected_until_the_next_snapshot() {
     let refusals = [
         cluster
             .row(DEFAULT)
-            .expect_err("database should be corrupt")
-            .message,
+            .expect_err("database should be corrupt"),
         cluster
             .restore_all(&[])
             .expect_err("database should be corrupt"),

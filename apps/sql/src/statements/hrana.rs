@@ -152,7 +152,7 @@ fn respond(
         StreamRequest::Sequence(request) => {
             let sql = text(session.stream(), &request.sql, request.sql_id)?;
             let statistics = Arc::clone(&session.stream().statistics);
-            statistics.measure(&sql, || session.execute_all(&sql))?;
+            statistics.measure(|| session.execute_all(&sql))?;
             StreamResponse::Sequence(SequenceStreamResp {})
         }
         StreamRequest::Describe(request) => {
@@ -210,7 +210,7 @@ fn execute(session: &mut impl Statements, statement: &Stmt) -> Result<StmtResult
     let wants_rows = statement.want_rows.unwrap_or(true);
     let result = session.execute(&sql, &mut |prepared| {
         value::bind(&mut prepared.statement, statement)?;
-        statistics.measure(&sql, || run(prepared, wants_rows, &mut bytes).map(Some))
+        statistics.measure(|| run(prepared, wants_rows, &mut bytes).map(Some))
     })?;
     session.stream().answer_bytes = bytes;
     // A statement that only begins or ends a transaction has no rows.

@@ -1,9 +1,10 @@
 //! Tests point-in-time recovery of all databases and of a single one.
 
 use std::fs;
-use std::thread;
+use std::io::{Write, read_to_string};
+use std::net::TcpStream;
 
-use crate::common::archived::{Archived, eventually, now};
+use crate::common::archived::{Archived, eventually};
 use crate::common::program::Program;
 use serde_json::{Value, json};
 
@@ -36,14 +37,19 @@ fn create(sql: &Program, name: &str) {
     run(sql, name, "CREATE TABLE t AS SELECT 'old' AS x");
 }
 
-fn at(moment: &str) -> String {
-    json!({ "timestamp": moment }).to_string()
+/// Exports the database `name` at a point in time to a new file.
+fn export(cluster: &Archived, name: &str, at: &str, file: &str) -> Result<Vec<u8>, String> {
+    cluster.run(&["export", "archive", name, file, "--at", at])?;
+    Ok(fs::read(cluster.path(file)).expect("exported file should exist"))
 }
 
-fn rejection(sql: &Program, path: &str, moment: &str) -> String {
-    let (status, text) = sql.call(&format!("POST /v1/namespaces{path}"), &at(moment));
-    assert_ne!(status, 200);
-    text
+fn import(sql: &Program, name: &str, file: &[u8]) {
+    let length = file.len();
+    let head = format!("PUT /dev/{name}/file HTTP/1.0\r\nContent-Length: {length}\r\n\r\n");
+    let mut stream = TcpStream::connect(sql.address).unwrap();
+    stream.write_all(&[head.as_bytes(), file].concat()).unwrap();
+    let response = read_to_string(stream).unwrap();
+    assert!(response.contains(" 204 "), "{response}");
 }
 
 #[test]
@@ -62,112 +68,48 @@ fn cluster_is_restored_to_before_a_mistake() {
     create(&sql[0], "bob");
     assert_eq!(rows(&sql[1], "ada"), "old,new");
     let later = cluster.moment();
-    // The cluster can restore points in time from both its parent timeline and its own timeline.
-    // Each replica forwards the requests to the leader.
-    for (index, replica) in sql.iter().enumerate() {
-        manage(replica, "POST", &format!("/ada/fork/{index}"), &at(&after));
-        assert_eq!(rows(replica, &index.to_string()), "wrong");
-        run(replica, "ada", "DELETE FROM t");
-        manage(replica, "POST", "/ada/restore", &at(&later));
-        assert_eq!(rows(replica, "ada"), "old,new");
+    // Points in time of both the parent timeline and the current one can be exported. Followers
+    // forward the imports to the leader.
+    for (file, at, expected) in [("parent", after, "wrong"), ("own", later, "old,new")] {
+        let file = export(&cluster, "ada", &at, file).unwrap();
+        for replica in &sql {
+            run(replica, "ada", "DELETE FROM t");
+            import(replica, "ada", &file);
+            assert_eq!(rows(replica, "ada"), expected);
+        }
     }
 }
 
 #[test]
-fn one_database_is_restored_while_another_accepts_writes() {
+fn export_and_import_restore_one_database() {
     let cluster = Archived::new(SQL, 1);
     let sql = &cluster.start(&[])[0];
-    create(sql, "ada");
-    create(sql, "bob");
+    let names = ["ada", "bob", "deleted"];
+    names.iter().for_each(|name| create(sql, name));
     let before = cluster.moment();
     run(sql, "ada", "DROP TABLE t");
-    let mut count = 1;
-    thread::scope(|scope| {
-        let restoring = scope.spawn(|| {
-            manage(sql, "POST", "/ada/fork/earlier", &at(&before));
-            manage(sql, "POST", "/ada/restore", &at(&before));
-        });
-        while !restoring.is_finished() {
-            run(sql, "bob", "INSERT INTO t VALUES ('new')");
-            count += 1;
+    run(sql, "bob", "INSERT INTO t VALUES ('new')");
+    manage(sql, "DELETE", "/deleted", "");
+
+    for (source, target) in [("ada", "ada"), ("ada", "copy"), ("deleted", "deleted")] {
+        if target != "ada" {
+            manage(sql, "POST", &format!("/{target}/create"), "");
         }
-    });
-    assert_eq!(run(sql, "bob", "SELECT count(*) FROM t"), count.to_string());
-    assert_eq!([rows(sql, "earlier"), rows(sql, "ada")], ["old", "old"]);
-    assert_eq!(scratch_files(&cluster), 0);
-}
-
-fn scratch_files(cluster: &Archived) -> usize {
-    let files = fs::read_dir(cluster.path("1/state")).expect("directory should exist");
-    let is_scratch = |name: &str| name.starts_with("replay-");
-    let names = files.flatten().map(|file| file.file_name());
-    names
-        .filter(|name| is_scratch(&name.to_string_lossy()))
-        .count()
-}
-
-#[test]
-fn deleted_database_can_be_restored_and_exported() {
-    let cluster = Archived::new(SQL, 1);
-    drop(cluster.start(&[]));
-    // A crash during a replay leaves this directory behind.
-    fs::create_dir_all(cluster.path("1/state/replay-0/databases"))
-        .expect("directory should be created");
-    let sql = &cluster.start(&[])[0];
-    assert_eq!(scratch_files(&cluster), 0);
-    create(sql, "ada");
-    let before = cluster.moment();
-    manage(sql, "DELETE", "/ada", "");
-    manage(sql, "POST", "/ada/restore", &at(&before));
-    assert_eq!(rows(sql, "ada"), "old");
+        let file = export(&cluster, source, &before, target).unwrap();
+        import(sql, target, &file);
+        assert_eq!(rows(sql, target), "old");
+    }
     assert!(manage(sql, "GET", "/ada/config", "").contains("54321"));
+    assert_eq!(rows(sql, "bob"), "old,new");
 
-    let export = ["export", "archive", "ada", "ada.sqlite", "--at", &before];
-    cluster.run(&export).expect("export should succeed");
-    let file =
-        rusqlite::Connection::open(cluster.path("ada.sqlite")).expect("exported file should open");
-    let row = file.query_row("SELECT x FROM t", [], |row| row.get(0));
-    assert_eq!(row, Ok("old".to_owned()));
-    assert!(
-        cluster
-            .run(&export)
-            .is_err_and(|error| error.contains("exists"))
-    );
-}
-
-#[test]
-fn rejected_restore_reports_the_reason_and_creates_nothing() {
-    let cluster = Archived::new(SQL, 1);
-    let sql = &cluster.start(&[])[0];
-    create(sql, "ada");
-    let moment = &cluster.moment();
-    for (path, moment, reason) in [
-        ("/ada/fork/new", "2001-01-01T00:00:00", "MOMENT_NOT_FOUND"),
-        ("/ada/fork/new", "yesterday", "expected a time such as"),
-        ("/ada/fork/default", moment, "NAMESPACE_EXISTS"),
-        ("/new/restore", moment, "database `new` did not exist"),
-        ("/new/create", moment, "accept a timestamp"),
-    ] {
-        let text = rejection(sql, path, moment);
-        assert!(text.contains(reason), "{text}");
+    for (name, file, reason) in [("ada", "ada", "exists"), ("copy", "new", "did not exist")] {
+        let error = export(&cluster, name, &before, file).unwrap_err();
+        assert!(error.contains(reason), "{error}");
     }
-    let small = json!({"timestamp": moment, "max_db_size": "4 kB"}).to_string();
-    let (_, text) = sql.call("POST /v1/namespaces/ada/fork/new", &small);
-    assert!(text.contains("SQLITE_FULL"), "{text}");
-    assert_eq!(sql.call("GET /v1/namespaces/new/config", "").0, 404);
-
-    let plain = Program::start(SQL, &[]);
-    assert!(rejection(&plain, "/default/restore", &now()).contains("--archive-url"));
-}
-
-#[test]
-fn only_the_operator_may_restore() {
-    let cluster = Archived::new(SQL, 1);
-    fs::write(cluster.path("token"), "the-token-of-the-operator").expect("file should be writable");
-    let sql = &cluster.serve(&["--token-file=token"])[0];
-    for path in ["/default/restore", "/default/fork/new"] {
-        assert!(rejection(sql, path, &now()).contains("AUTH_REJECTED"));
-    }
+    // A client of sqld must not receive the current state instead of an earlier one.
+    let past = json!({ "timestamp": before }).to_string();
+    let (_, text) = sql.call("POST /v1/namespaces/ada/fork/earlier", &past);
+    assert!(text.contains("unknown field `timestamp`"), "{text}");
 }
 
 #[test]
@@ -185,13 +127,12 @@ fn archive_failure_is_reported_and_does_not_block_writes() {
         })
     };
     wait_for("nothing has been archived since", &|| sql.log());
-    wait_for(r#""behind_since":"2"#, &|| manage(sql, "GET", "", ""));
     let metric = "\nlittle_raft_archive_lagging_since_timestamp_seconds ";
-    let metrics = wait_for(metric, &|| sql.call("GET /metrics", "").1);
-    assert!(!metrics.contains(&format!("{metric}0")));
+    let metrics = || sql.call("GET /metrics", "").1;
+    assert!(!wait_for(metric, &metrics).contains(&format!("{metric}0")));
 
     fs::remove_file(cluster.path("archive")).expect("file should exist");
-    wait_for(r#""behind_since":null"#, &|| manage(sql, "GET", "", ""));
+    wait_for(&format!("{metric}0"), &metrics);
 }
 
 #[test]

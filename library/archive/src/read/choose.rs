@@ -36,7 +36,7 @@ impl Archive {
             // Read the clock before listing the segments, so that the listing includes every
             // segment that was written before `now`.
             let now = (self.wall)();
-            let all = self.candidates(&timelines, wanted)?;
+            let all = self.candidates(&timelines)?;
             match self.matching(&all, wanted, now)[..] {
                 [one] => return one.start(wanted, self.since, &self.bucket),
                 [] if all
@@ -85,7 +85,7 @@ impl Archive {
         let is_restorable = !other.snapshots.is_empty();
         match *wanted {
             RecoveryTarget::Newest => !is_restorable && other.ended() > chosen.ended(),
-            _ if !is_restorable || self.cluster.is_some() => false,
+            _ if !is_restorable => false,
             RecoveryTarget::At(time) => {
                 other.ended() < time && !chosen.was_restored_after(other, now)
             }
@@ -121,18 +121,11 @@ impl Archive {
         })
     }
 
-    fn candidates<M>(
-        &self,
-        timelines: &[Timeline],
-        wanted: &RecoveryTarget<M>,
-    ) -> Result<Vec<Candidate>> {
+    fn candidates(&self, timelines: &[Timeline]) -> Result<Vec<Candidate>> {
         let only = self.only.map(|id| find(timelines, id)).transpose()?;
-        let cluster = self.cluster.map(|id| ancestor(timelines, id, wanted));
         let mut candidates = Vec::new();
         for timeline in only.map_or(timelines, std::slice::from_ref) {
-            if cluster.is_none_or(|id| id == timeline.cluster) {
-                candidates.extend(self.candidate(timeline.id)?);
-            }
+            candidates.extend(self.candidate(timeline.id)?);
         }
         Ok(candidates)
     }
@@ -209,22 +202,4 @@ impl Archive {
 fn find(timelines: &[Timeline], id: TimelineId) -> Result<&Timeline> {
     let found = timelines.iter().find(|timeline| timeline.id == id);
     found.ok_or(ArchiveError::TimelineNotFound(id))
-}
-
-/// Returns the cluster whose timelines cover the target. This is either `cluster` or, if the target
-/// predates a restore, the cluster from which it was restored.
-fn ancestor<M>(timelines: &[Timeline], mut cluster: u64, wanted: &RecoveryTarget<M>) -> u64 {
-    let is_later = |timeline: &&Timeline| match *wanted {
-        RecoveryTarget::At(time) | RecoveryTarget::ClusterTime(time) => {
-            nanos(time) < timeline.opened
-        }
-        _ => false,
-    };
-    for timeline in timelines.iter().rev().filter(is_later) {
-        let origin = (timeline.origin.as_ref()).filter(|_| timeline.cluster == cluster);
-        let origin =
-            origin.and_then(|source| timelines.iter().find(|other| other.id == source.timeline));
-        cluster = origin.map_or(cluster, |source| source.cluster);
-    }
-    cluster
 }
