@@ -105,6 +105,19 @@ SCRIPT = [
     [run("SELECT json_extract('{\"a\": [1, 2]}', '$.a[1]'), date('2020-01-01', '+1 day')")],
     [run("CREATE VIRTUAL TABLE f USING fts5(x)"), run("INSERT INTO f VALUES ('hello')"), run("SELECT * FROM f WHERE f MATCH 'hello'")],
 ]
+PARAMETERS = ["1", "?", "?, ?", "?2, ?1", "?2", "?1, ?1", "?2, ?", "$2, $1", ":2, @1", ":a", ":b, :a, :b", "@a, $b", ":a, @a", "?, :a", ":a, ?1", "?1, $1"]
+NAMES = [["a"], ["a", "b"], [":a", ":b"], ["@a", "$b"], ["a", "@a"], ["a", "b", "c"], ["1", "2"], ["$1", "$2"], ["?1", "?2"]]
+ARGUMENTS = [(range(count), []) for count in range(4)] + [([], names) for names in NAMES] + [([9], ["a"])]
+SCRIPT += [
+    [run(f"SELECT {parameters}", *values, **{name: number for number, name in enumerate(names)}) for values, names in ARGUMENTS] + [CLOSE]
+    for parameters in PARAMETERS
+]
+SCRIPT += [
+    [run("EXPLAIN QUERY PLAN SELECT ?, :a"), CLOSE],
+    [{"type": "sequence", "sql": "INSERT INTO s VALUES (?)"}, run("SELECT * FROM s"), CLOSE],
+]
+# For these requests, only the error codes are equal.
+REJECTED = [run("DELETE FROM s\0 WHERE 0"), {"type": "sequence", "sql": "DELETE FROM s\0 WHERE 0"}]
 
 
 def post(port, path, requests):
@@ -156,6 +169,9 @@ def main():
                 path = "/v3/pipeline" if "autocommit" in str(requests) else "/v2/pipeline"
                 ours, theirs = post(three.port + number % 3, path, requests), post(PORT, path, requests)
                 assert ours == theirs, f"{requests}\nours:   {ours}\ntheirs: {theirs}"
+            for port in [three.port, PORT]:
+                results = post(port, "/v2/pipeline", REJECTED)[2]["results"]
+                assert [result["error"]["code"] for result in results] == ["SQL_PARSE_ERROR"] * len(REJECTED), results
             for sql in FRUITS:
                 execute(PORT, "/v2/pipeline", sql)
         finally:

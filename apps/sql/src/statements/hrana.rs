@@ -195,12 +195,16 @@ fn respond(
 /// Resolves a statement that is given either as SQL or as the ID of a stored text.
 fn text(stream: &Stream, sql: &Option<String>, number: Option<i32>) -> Result<String, Failure> {
     let stored = || stream.texts.get(&number?);
-    sql.as_ref().or_else(stored).cloned().ok_or_else(|| {
-        Failure::new(
-            "SQL_NOT_FOUND",
-            "the request has neither `sql` nor a known `sql_id`",
-        )
-    })
+    let Some(sql) = sql.as_ref().or_else(stored) else {
+        let text = "the request has neither `sql` nor a known `sql_id`";
+        return Err(Failure::new("SQL_NOT_FOUND", text));
+    };
+    // SQLite would ignore everything after a NUL byte, such as a `WHERE` clause.
+    if sql.contains('\0') {
+        let text = "SQL string contains a NUL byte; pass such a value as an argument";
+        return Err(Failure::new("SQL_PARSE_ERROR", text));
+    }
+    Ok(sql.clone())
 }
 
 fn execute(session: &mut impl Statements, statement: &Stmt) -> Result<StmtResult, Failure> {
@@ -209,7 +213,11 @@ fn execute(session: &mut impl Statements, statement: &Stmt) -> Result<StmtResult
     let (mut bytes, statistics) = (stream.answer_bytes, Arc::clone(&stream.statistics));
     let wants_rows = statement.want_rows.unwrap_or(true);
     let result = session.execute(&sql, &mut |prepared| {
-        value::bind(&mut prepared.statement, statement)?;
+        value::bind(
+            &mut prepared.statement,
+            &statement.args,
+            &statement.named_args,
+        )?;
         statistics.measure(|| run(prepared, wants_rows, &mut bytes).map(Some))
     })?;
     session.stream().answer_bytes = bytes;

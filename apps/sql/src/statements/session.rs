@@ -17,7 +17,7 @@ use crate::statements::hrana::{Run, Statements, Stream};
 use crate::statements::keywords::is_deletion;
 use crate::statements::pool::Role;
 use crate::statements::script::Script;
-use crate::statements::vacuum;
+use crate::statements::{vacuum, value};
 use crate::sync::lock;
 
 /// A client's connection and transaction state.
@@ -433,6 +433,7 @@ impl Statements for Session {
         };
         while let Some(prepared) = self.prepare(&connection, &mut next)? {
             self.run(prepared, &mut |prepared| {
+                value::bind(&mut prepared.statement, &[], &[])?;
                 let mut rows = prepared.statement.raw_query();
                 while rows.next()?.is_some() {}
                 Ok(())

@@ -1,44 +1,51 @@
 //! Converts values between Hrana and SQLite.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use libsql_hrana::proto::{Stmt, Value};
+use libsql_hrana::proto::{NamedArg, Value};
 use rusqlite::Statement;
 use rusqlite::types::ValueRef;
 
 use crate::failure::Failure;
 
-/// Binds a request's arguments to a statement.
+/// Binds arguments to a statement as sqld does. Positional arguments apply only to `?` and `?N`,
+/// because SQLite numbers all other parameters, including `$1`, in order of appearance.
 ///
 /// # Errors
-/// Returns an error if there are too few or too many arguments. SQLite would bind NULL for a
-/// missing argument, which would hide mistakes.
-pub fn bind(statement: &mut Statement<'_>, request: &Stmt) -> Result<(), Failure> {
-    let (places, given) = (statement.parameter_count(), request.args.len());
-    if given > places {
+/// Returns an error if there are too few or too many arguments, or arguments of both kinds. SQLite
+/// would bind NULL for a missing argument, which would hide mistakes.
+pub fn bind(
+    statement: &mut Statement<'_>,
+    positional: &[Value],
+    named: &[NamedArg],
+) -> Result<(), Failure> {
+    if !positional.is_empty() && !named.is_empty() {
+        let text = "Specifying both positional and named arguments is not supported";
+        return Err(Failure::new("ARGS_BOTH_POSITIONAL_AND_NAMED", text));
+    }
+    let named: HashMap<_, _> = named.iter().map(|arg| (&*arg.name, &arg.value)).collect();
+    let (count, given) = (statement.parameter_count(), positional.len() + named.len());
+    if given > count {
         return Err(invalid(format!(
-            "too many parameters, expected {places} found {given}"
+            "too many parameters, expected {count} found {given}"
         )));
     }
-    for place in 1..=places {
-        let name = statement.parameter_name(place).map(str::to_owned);
-        let named = name.as_deref().and_then(|name| named(request, name));
-        let value = named
-            .or_else(|| request.args.get(place - 1))
-            .ok_or_else(|| {
-                let place = name.unwrap_or_else(|| place.to_string());
-                invalid(format!("value for parameter {place} not found"))
-            })?;
-        statement.raw_bind_parameter(place, to_sqlite(value))?;
+    for index in 1..=count {
+        let name = statement.parameter_name(index);
+        let value = match name.filter(|name| !name.starts_with('?')) {
+            // Clients may omit the name's prefix character.
+            Some(name) => named.get(name).or_else(|| named.get(&name[1..])).copied(),
+            None => positional.get(index - 1),
+        };
+        if let Some(value) = value {
+            statement.raw_bind_parameter(index, to_sqlite(value))?;
+        } else if statement.is_explain() == 0 {
+            let name = name.map_or_else(|| index.to_string(), str::to_owned);
+            return Err(invalid(format!("value for parameter {name} not found")));
+        }
     }
     Ok(())
-}
-
-/// Clients may omit the name's prefix character.
-fn named<'a>(request: &'a Stmt, name: &str) -> Option<&'a Value> {
-    let mut named = request.named_args.iter();
-    let argument = named.find(|argument| argument.name == name || argument.name == name[1..])?;
-    Some(&argument.value)
 }
 
 fn invalid(what: String) -> Failure {

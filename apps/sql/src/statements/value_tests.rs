@@ -1,4 +1,4 @@
-//! Tests that every value that a client binds is stored and returned unchanged.
+//! Tests that arguments are bound to the right parameters, and are stored and returned unchanged.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD_NO_PAD;
@@ -68,12 +68,13 @@ fn execute(database: &Database, endpoint: &str, statement: &str) -> String {
 fn insert_statement(values: &[Value], is_named: bool) -> String {
     let (mut rows, mut args) = (Vec::new(), Vec::new());
     for (index, value) in values.iter().map(encode).enumerate() {
-        rows.push(format!("(:p{index})"));
-        args.push(if is_named {
-            format!(r#"{{"name":"p{index}","value":{value}}}"#)
+        if is_named {
+            rows.push(format!("(:p{index})"));
+            args.push(format!(r#"{{"name":"p{index}","value":{value}}}"#));
         } else {
-            value
-        });
+            rows.push("(?)".to_owned());
+            args.push(value);
+        }
     }
     let field = if is_named { "named_args" } else { "args" };
     let (rows, args) = (rows.join(","), args.join(","));
@@ -146,4 +147,72 @@ fn blobs_may_contain_json_escapes() {
             assert!(response.contains(expected), "{response}");
         }
     }
+}
+
+/// Sends one request, and returns the values of its first row, or its error code.
+fn outcome(database: &Database, request: serde_json::Value) -> String {
+    let body = json!({ "requests": [request] }).to_string();
+    let (_, response) = database.send("POST", "/v2/pipeline", body);
+    let response: serde_json::Value = serde_json::from_slice(&response).unwrap();
+    let result = &response["results"][0];
+    let row = result["response"]["result"]["rows"][0].as_array();
+    let values = row.into_iter().flatten().map(|value| &value["value"]);
+    let texts = values.chain([&result["error"]["code"]]);
+    Vec::from_iter(texts.filter_map(|text| text.as_str())).join(" ")
+}
+
+#[test]
+fn arguments_are_bound_as_in_sqld() {
+    const INVALID: &str = "ARGS_INVALID";
+    let database = Database::new();
+    let value = |number: usize| json!({"type": "integer", "value": number.to_string()});
+    // The values of both kinds of arguments count from 1.
+    for (parameters, positional, names, expected) in [
+        ("$2, $1", 2, "", INVALID),
+        (":b, @a", 2, "", INVALID),
+        ("?2, ?1, ?", 3, "", "2 1 3"),
+        ("?, ?", 1, "", INVALID),
+        ("?", 2, "", INVALID),
+        ("$2, $1", 0, "1 $2", "2 1"),
+        (":a, @a", 0, "a @a", "1 2"),
+        (":a", 0, "a a", "2"),
+        (":a", 0, "@a", INVALID),
+        (":a", 0, "a b", INVALID),
+        ("?1", 0, "1", INVALID),
+        ("?, :a", 1, "a", "ARGS_BOTH_POSITIONAL_AND_NAMED"),
+    ] {
+        let named = names.split_whitespace().zip(1..);
+        let named = named.map(|(name, number)| json!({"name": name, "value": value(number)}));
+        let statement = json!({
+            "sql": format!("SELECT {parameters}"),
+            "args": Vec::from_iter((1..=positional).map(value)),
+            "named_args": Vec::from_iter(named),
+        });
+        let request = json!({"type": "execute", "stmt": statement});
+        assert_eq!(outcome(&database, request), expected, "{statement}");
+    }
+}
+
+#[test]
+fn parameter_in_a_script_is_rejected() {
+    let database = Database::new();
+    let request = json!({"type": "sequence", "sql": "INSERT INTO t VALUES (?)"});
+    assert_eq!(outcome(&database, request), "ARGS_INVALID");
+    assert_eq!(stored_values(&database), []);
+}
+
+#[test]
+fn sql_with_a_nul_byte_is_rejected() {
+    let database = Database::new();
+    database.call(&["INSERT INTO t VALUES (1)"]);
+    for sql in ["DELETE FROM t\0 WHERE 0", "DELETE FROM t -- \0\n WHERE 0"] {
+        for request in [
+            json!({"type": "execute", "stmt": {"sql": sql}}),
+            json!({"type": "sequence", "sql": sql}),
+            json!({"type": "describe", "sql": sql}),
+        ] {
+            assert_eq!(outcome(&database, request), "SQL_PARSE_ERROR");
+        }
+    }
+    assert_eq!(database.rows(), [1]);
 }
