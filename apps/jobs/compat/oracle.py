@@ -67,13 +67,13 @@ def random_request(chance):
 
 
 def comparable(answer):
-    """Removes fields that depend on the time or the process, and sorts lists. `cmd-put` is
+    """Removes values that depend on the time or the process, and sorts lists. That of `cmd-put` is
     removed because only beanstalkd counts rejected jobs.
     """
     lines = answer.decode().split("\n")
-    different = r"(cmd-put|age|time-left|pause-time-left|pid|version|uptime|id|leader|rusage.*|binlog.*|draining|hostname|os|platform): "
+    different = r"^(cmd-put|age|.*time-left|pid|version|uptime|id|rusage.*|binlog.*|hostname|os|platform): .*"
     if lines[0].startswith("OK"):
-        return sorted(line for line in lines[1:] if not re.match(different, line))
+        return sorted(re.sub(different, r"\1", line) for line in lines[1:] if not line.startswith("leader: "))
     return lines
 
 

@@ -2,7 +2,7 @@
 //! a clock.
 
 use std::collections::{BTreeSet, HashMap};
-use std::ops::RangeBounds;
+use std::ops::{RangeBounds, RangeInclusive};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -18,13 +18,21 @@ const FORGET_EVERY: u64 = 10_000;
 /// The size of a job in a snapshot, excluding its tube name and body.
 const JOB_BYTES: usize = 50;
 
+/// The client, deadline and ID of a reserved job.
+pub type Reservation = (Client, Time, u64);
+
+/// Returns the range of a client's reservations.
+pub fn held_by(client: Client) -> RangeInclusive<Reservation> {
+    (client, 0, 0)..=(client, Time::MAX, u64::MAX)
+}
+
 /// The jobs of all tubes. Cloning takes constant time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Jobs {
     /// Boxed because the map's nodes are typically half empty.
     jobs: OrdMap<u64, Box<Job>>,
     tubes: OrdMap<String, Tube>,
-    reserved: OrdSet<(Client, u64)>,
+    reserved: OrdSet<Reservation>,
     /// Pending timers.
     deadlines: OrdSet<(Time, Timer)>,
     last_id: u64,
@@ -209,16 +217,16 @@ impl Jobs {
                 replica,
                 connection: u64::MAX,
             };
-            self.reserved.get_next(&(last, u64::MAX))
+            self.reserved.get_next(held_by(last).end())
         };
-        let replica = |(client, _): &(Client, u64)| client.replica;
+        let replica = |(client, ..): &Reservation| client.replica;
         let first = self.reserved.get_min().map(replica);
         std::iter::successors(first, |id| after(id).map(replica)).collect()
     }
 
     /// Releases all jobs that are reserved by a range of disconnected clients.
-    pub fn leave(&mut self, clients: impl RangeBounds<(Client, u64)>) {
-        let ids: Vec<u64> = self.reserved.range(clients).map(|(_, id)| *id).collect();
+    pub fn leave(&mut self, clients: impl RangeBounds<Reservation>) {
+        let ids: Vec<u64> = self.reserved.range(clients).map(|(.., id)| *id).collect();
         for id in ids {
             let job = self.take(id).expect("reserved job should exist");
             self.insert(id, job, JobState::Ready);
@@ -228,8 +236,8 @@ impl Jobs {
     /// Like [`leave`](Self::leave), for clients whose replica has failed. The reservations are not
     /// counted, because they may not have been delivered, and frameworks such as Laravel give up on
     /// a job after a number of reservations.
-    pub fn revoke(&mut self, clients: impl RangeBounds<(Client, u64)> + Clone) {
-        for (_, id) in self.reserved.range(clients.clone()) {
+    pub fn revoke(&mut self, clients: impl RangeBounds<Reservation> + Clone) {
+        for (.., id) in self.reserved.range(clients.clone()) {
             let reserves = &mut self.jobs[id].history.reserves;
             *reserves = reserves.saturating_sub(1);
         }
@@ -260,8 +268,8 @@ impl Jobs {
         if let Some(time) = job.place.deadline() {
             self.deadlines.remove(&(time, Timer::Job(id)));
         }
-        if let JobState::Reserved(client, _) = job.place {
-            self.reserved.remove(&(client, id));
+        if let JobState::Reserved(client, until) = job.place {
+            self.reserved.remove(&(client, until, id));
         }
         Some(job)
     }
@@ -274,7 +282,7 @@ impl Jobs {
             self.deadlines.insert((time, Timer::Job(id)));
         }
         match place {
-            JobState::Reserved(client, _) => drop(self.reserved.insert((client, id))),
+            JobState::Reserved(client, until) => drop(self.reserved.insert((client, until, id))),
             JobState::Ready => self.chances += 1,
             JobState::Delayed(_) | JobState::Buried(_) => {}
         }
@@ -312,9 +320,8 @@ impl Jobs {
 
     /// Returns the earliest deadline among the client's reserved jobs.
     pub fn earliest_deadline(&self, client: Client) -> Option<Time> {
-        let held = self.reserved.range((client, 0)..=(client, u64::MAX));
-        held.filter_map(|(_, id)| self.jobs[id].place.deadline())
-            .min()
+        let first = self.reserved.range(held_by(client)).next();
+        first.map(|(_, deadline, _)| *deadline)
     }
 
     /// Returns the indexes of the waiters that can get a job now. Each waiter is given as the list
@@ -351,6 +358,29 @@ fn after(now: Time, delay: u32) -> JobState {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Each `reserve` needs this deadline, so its cost must not depend on the client's jobs.
+    #[test]
+    fn earliest_deadline_visits_no_job() {
+        let mut jobs = Jobs::default();
+        let client = |connection| Client {
+            replica: 1,
+            connection,
+        };
+        for (connection, time_to_run) in [(1, 1), (3, 9), (3, 4), (3, 7), (4, 2)] {
+            let order = Schedule {
+                priority: 0,
+                delay: 0,
+                time_to_run,
+            };
+            let id = jobs.put(0, "mail".to_owned(), order, Bytes::new());
+            jobs.reserve_job(0, client(connection), id).unwrap();
+        }
+        jobs.touch(4 * SECOND, client(3), 3).unwrap();
+        jobs.jobs.clear();
+        let deadlines = [2, 3, 5].map(|connection| jobs.earliest_deadline(client(connection)));
+        assert_eq!(deadlines, [None, Some(7 * SECOND), None]);
+    }
 
     #[test]
     fn maximum_values_do_not_overflow() {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::job::{Client, Schedule, Time};
-use crate::jobs::Jobs;
+use crate::jobs::{Jobs, held_by};
 
 /// A replicated command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -169,7 +169,7 @@ impl StateMachine for Machine {
 impl Restorable for Machine {
     /// The cluster name. Its numeric suffix is incremented with each format change, so that data
     /// directories in an older format are rejected.
-    const CLUSTER_NAME: &str = "jobs-2";
+    const CLUSTER_NAME: &str = "jobs-3";
 
     fn create(_: &Path) -> io::Result<Self> {
         Ok(Self::default())
@@ -210,11 +210,10 @@ fn execute(jobs: &mut Jobs, now: Time, command: Command) -> Option<u64> {
             client,
             is_replica_failure,
         } => {
-            let clients = (client, 0)..=(client, u64::MAX);
             if is_replica_failure {
-                jobs.revoke(clients);
+                jobs.revoke(held_by(client));
             } else {
-                jobs.leave(clients);
+                jobs.leave(held_by(client));
             }
             None
         }
@@ -223,7 +222,7 @@ fn execute(jobs: &mut Jobs, now: Time, command: Command) -> Option<u64> {
                 connection: 0,
                 ..first
             };
-            jobs.revoke((begin, 0)..(first, 0));
+            jobs.revoke((begin, 0, 0)..(first, 0, 0));
             None
         }
         Command::Nothing => None,

@@ -1,6 +1,8 @@
 //! The YAML responses to the `stats` and `list` commands.
 
+use std::env::consts::{ARCH, OS};
 use std::fmt::Display;
+use std::fs;
 use std::sync::PoisonError;
 
 use crate::job::{JobState, SECOND, Time};
@@ -32,6 +34,15 @@ const COUNTERS: [&str; 22] = [
     "cmd-list-tube-used",
     "cmd-list-tubes-watched",
     "cmd-pause-tube",
+];
+
+/// The statistics of beanstalkd's write-ahead log, which are zero as if it were disabled.
+const BINLOG: [&str; 5] = [
+    "binlog-oldest-index",
+    "binlog-current-index",
+    "binlog-records-migrated",
+    "binlog-records-written",
+    "binlog-max-size",
 ];
 
 /// Returns the name of the counter for a request.
@@ -161,7 +172,7 @@ fn seconds(end: Time, begin: Time) -> Time {
 
 fn add_jobs(page: &mut Yaml, tubes: &[&Tube]) {
     let sum = |count: fn(&Tube) -> usize| -> usize { tubes.iter().map(|tube| count(tube)).sum() };
-    page.add("current-jobs-urgent", sum(Tube::urgent));
+    page.add("current-jobs-urgent", sum(|tube| tube.urgent as usize));
     page.add("current-jobs-ready", sum(|tube| tube.ready.len()));
     page.add("current-jobs-reserved", sum(|tube| tube.reserved as usize));
     page.add("current-jobs-delayed", sum(|tube| tube.delayed.len()));
@@ -258,11 +269,7 @@ pub async fn all(service: &Service) -> Result<String, Failure> {
     page.add("current-workers", workers);
     page.add("current-waiting", service.line.count(None));
     page.add("total-connections", service.clients.total());
-    page.add("pid", std::process::id());
-    page.add(
-        "version",
-        concat!("\"little-raft ", env!("CARGO_PKG_VERSION"), "\""),
-    );
+    add_process(&mut page);
     page.add("uptime", service.started_at.elapsed().as_secs());
     let status = service.replica.status();
     page.add("id", status.id);
@@ -277,4 +284,34 @@ pub async fn all(service: &Service) -> Result<String, Failure> {
         page.add(&name.replace('_', "-"), value);
     }
     Ok(page.0)
+}
+
+/// Adds the statistics of the process and its host. Without procfs, the CPU times are zero and the
+/// host name is empty.
+fn add_process(page: &mut Yaml) {
+    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let stat = read("/proc/self/stat");
+    // The times are in hundredths of a second, and follow the command name, which may have spaces.
+    let fields = stat.rsplit(')').next().unwrap_or_default();
+    let mut times = fields.split_whitespace().skip(11);
+    for name in ["rusage-utime", "rusage-stime"] {
+        let time: u64 = times.next().and_then(|time| time.parse().ok()).unwrap_or(0);
+        page.add(name, format_args!("{}.{:02}0000", time / 100, time % 100));
+    }
+    page.add("pid", std::process::id());
+    page.add("draining", false);
+    for name in BINLOG {
+        page.add(name, 0);
+    }
+    for (name, text) in [
+        (
+            "version",
+            concat!("little-raft ", env!("CARGO_PKG_VERSION")),
+        ),
+        ("hostname", read("/proc/sys/kernel/hostname").trim()),
+        ("os", OS),
+        ("platform", ARCH),
+    ] {
+        page.add(name, format_args!("{text:?}"));
+    }
 }

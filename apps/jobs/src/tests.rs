@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use littleraft::raw::{RawStateMachine, Snapshot};
 
 use crate::job::{Client, JobState, SECOND, Schedule};
-use crate::jobs::Jobs;
+use crate::jobs::{Jobs, held_by};
 use crate::machine::{LocalState, Machine};
 
 const ANN: Client = Client {
@@ -43,6 +43,18 @@ fn jobs_are_ordered_by_priority_then_age() {
 }
 
 #[test]
+fn only_ready_jobs_are_urgent() {
+    let mut jobs = Jobs::default();
+    for (priority, delay) in [(0, 0), (1023, 0), (1024, 0), (0, 5)] {
+        put(&mut jobs, priority, delay);
+    }
+    for expected in [2, 1, 0, 0] {
+        assert_eq!(jobs.tube("mail").unwrap().urgent, expected);
+        reserve(&mut jobs, 0, ANN);
+    }
+}
+
+#[test]
 fn reservation_expires_after_time_to_run() {
     let mut jobs = Jobs::default();
     let id = put(&mut jobs, 0, 0);
@@ -63,7 +75,7 @@ fn disconnect_releases_reserved_jobs() {
         [ANN, BOB].map(|client| reserve(&mut jobs, 0, client)),
         ids.map(Some)
     );
-    jobs.leave((ANN, 0)..=(ANN, u64::MAX));
+    jobs.leave(held_by(ANN));
     assert_eq!(reserve(&mut jobs, 0, BOB), Some(ids[0]));
     assert!(matches!(
         jobs.get(ids[1]).unwrap().place,

@@ -17,6 +17,8 @@ pub struct Tube {
     pub delayed: OrdSet<(Time, u64)>,
     /// The buried jobs, in the order in which they were buried.
     pub buried: OrdSet<(u64, u64)>,
+    /// The number of urgent ready jobs.
+    pub urgent: u64,
     /// The number of reserved jobs.
     pub reserved: u64,
     /// The end of the current pause, and its length in seconds.
@@ -32,6 +34,7 @@ pub struct Tube {
 impl Tube {
     /// Adds a job to the index for its state.
     pub fn insert(&mut self, id: u64, job: &Job) {
+        self.urgent += u64::from(is_urgent(job));
         match job.place {
             JobState::Ready => drop(self.ready.insert((job.order.priority, id))),
             JobState::Delayed(time) => drop(self.delayed.insert((time, id))),
@@ -42,6 +45,7 @@ impl Tube {
 
     /// Removes a job from the index for its state.
     pub fn remove(&mut self, id: u64, job: &Job) {
+        self.urgent -= u64::from(is_urgent(job));
         match job.place {
             JobState::Ready => drop(self.ready.remove(&(job.order.priority, id))),
             JobState::Delayed(time) => drop(self.delayed.remove(&(time, id))),
@@ -56,15 +60,14 @@ impl Tube {
         next.filter(|_| self.pause.is_none())
     }
 
-    /// Returns the number of urgent ready jobs.
-    pub fn urgent(&self) -> usize {
-        self.ready.range(..(URGENT, 0)).count()
-    }
-
     /// Returns whether the tube has no jobs and is not paused.
     pub fn is_idle(&self) -> bool {
         let has_jobs =
             !self.ready.is_empty() || !self.delayed.is_empty() || !self.buried.is_empty();
         !has_jobs && self.reserved == 0 && self.pause.is_none()
     }
+}
+
+fn is_urgent(job: &Job) -> bool {
+    job.place == JobState::Ready && job.order.priority < URGENT
 }

@@ -255,6 +255,28 @@ fn sigterm_completes_requests_and_disconnects_idle_clients() {
     });
 }
 
+/// Pheanstalk rejects a response that lacks any of these fields.
+#[test]
+fn stats_has_all_fields_of_beanstalkd() {
+    let fields = "current-jobs-urgent current-jobs-ready current-jobs-reserved \
+        current-jobs-delayed current-jobs-buried cmd-put cmd-peek cmd-peek-ready cmd-peek-delayed \
+        cmd-peek-buried cmd-reserve cmd-reserve-with-timeout cmd-delete cmd-release cmd-use \
+        cmd-watch cmd-ignore cmd-bury cmd-kick cmd-touch cmd-stats cmd-stats-job cmd-stats-tube \
+        cmd-list-tubes cmd-list-tube-used cmd-list-tubes-watched cmd-pause-tube job-timeouts \
+        total-jobs max-job-size current-tubes current-connections current-producers \
+        current-workers current-waiting total-connections pid version rusage-utime rusage-stime \
+        uptime binlog-oldest-index binlog-current-index binlog-records-migrated \
+        binlog-records-written binlog-max-size draining id hostname os platform";
+    let jobs = Program::start(JOBS, &[]);
+    let stats = eventually(|| {
+        let stats = jobs.exchange("stats\r\nquit\r\n");
+        containing(stats.clone(), "OK ").map(|()| stats)
+    });
+    for field in fields.split(' ') {
+        assert!(stats.contains(&format!("\n{field}: ")), "{field}: {stats}");
+    }
+}
+
 #[test]
 fn sigint_stops_the_replica_cleanly() {
     let mut jobs = Program::start(JOBS, &[]);
