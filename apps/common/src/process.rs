@@ -10,15 +10,20 @@ use std::{io, process, thread};
 use littleraft::Replica;
 use littleraft::error::StopReason;
 use littleraft::raw::RawStateMachine;
-use littleraft_admin::NotReady;
+use littleraft_admin::{NotReady, step_down};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 
 use crate::{ArchiveHandle, LogThrottle, StatusChanges, shutdown};
 
 static WAITING_REPAIR: LogThrottle = LogThrottle::every(Duration::from_secs(10));
+
+/// How long a draining replica keeps a leadership that has returned to it. Without this delay, a
+/// cluster whose replicas are all draining would commit nothing.
+const STEP_DOWN_INTERVAL: Duration = Duration::from_secs(1);
 
 type Shutdown = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -51,16 +56,31 @@ impl Process {
     }
 
     /// Logs leadership and repair events, and exits the process when the replica stops. From now
-    /// on, a signal first lets the running requests complete, and then a leader archives its last
-    /// writes and transfers leadership.
+    /// on, a signal makes the replica transfer leadership, complete the running requests, and
+    /// archive the last writes if it has been the leader.
     pub fn exit_with_replica<M: RawStateMachine>(
         self,
         replica: &Replica<M>,
         archiving: &ArchiveHandle<M>,
     ) {
+        let leader = replica.clone();
+        let transfer = async move { step_down(&leader).await };
+        self.exit_after_transfer(replica, archiving, transfer);
+    }
+
+    /// Like [`exit_with_replica`](Self::exit_with_replica), with the app's own leadership
+    /// `transfer`, which is first polled when the signal arrives.
+    pub fn exit_after_transfer<M: RawStateMachine>(
+        self,
+        replica: &Replica<M>,
+        archiving: &ArchiveHandle<M>,
+        transfer: impl Future<Output = ()> + Send + 'static,
+    ) {
         let (stopping, archiver) = (replica.clone(), archiving.clone());
         // Sending fails only if the process is already exiting.
         let _ = self.0.send(Box::pin(async move {
+            shutdown::await_transfer(transfer).await;
+            tokio::spawn(avoid_leadership(stopping.clone()));
             shutdown::drain().await;
             let _ = spawn_blocking(move || archiver.stop()).await;
             // The thread below reports the result.
@@ -77,6 +97,15 @@ impl Process {
             crate::log!("replica {} has stopped: {reason}", replica.id());
             process::exit(reason.is_failure().into());
         });
+    }
+}
+
+/// Transfers leadership again whenever it returns, for example because of a priority. The client
+/// port is closed during the drain, so the other replicas cannot forward requests to it.
+async fn avoid_leadership<M: RawStateMachine>(replica: Replica<M>) {
+    loop {
+        sleep(STEP_DOWN_INTERVAL).await;
+        step_down(&replica).await;
     }
 }
 

@@ -29,7 +29,7 @@ use clap::Parser;
 use littleraft_admin::read_tokens;
 use tokio::runtime;
 
-use crate::http::{Api, ApiOptions, connections, policy};
+use crate::http::{Api, ApiOptions, connections, handover, policy};
 use crate::point_in_time::export::ExportOptions;
 use crate::service::Service;
 use crate::state::machine::Machine;
@@ -129,7 +129,6 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
         .during_startup(|| Service::start(&options.replica))
         .await;
     let service = service?;
-    process.exit_with_replica(&service.replica, &service.archiving);
     let (has_auth, domain) = (!tokens.is_empty(), options.domain.clone());
     let mut web = options.web.clone();
     web.allow_host.extend(
@@ -143,7 +142,9 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
         connector: peer_tls.connector(),
         write_idle_timeout: options.write_idle_timeout.into(),
     };
-    let api = Api::new(service, api_options);
+    let api = Api::new(Arc::clone(&service), api_options);
+    let transfer = handover::transfer(Arc::clone(&api));
+    process.exit_after_transfer(&service.replica, &service.archiving, transfer);
     api.start_peer_tasks(address.port());
     let pages = web.guard(Arc::clone(&api).pages(), address, has_auth);
     tokio::select! {

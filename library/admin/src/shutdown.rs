@@ -62,12 +62,18 @@ pub fn shutdown_signal<M: RawStateMachine>(
             _ = interrupt.recv() => IS_SIGNALED.store(true, Ordering::Relaxed),
             _ = replica.status_when(|status| status.stopped.is_some()) => {}
         }
-        if replica.status().state == State::Leader {
-            match replica.transfer_leadership(None).await {
-                // A sole voter has no successor.
-                Ok(_) | Err(TransferError::Invalid(_)) => {}
-                Err(error) => tracing::warn!(%error, "cannot transfer leadership"),
-            }
-        }
+        step_down(&replica).await;
     })
+}
+
+/// Transfers leadership if the replica is the leader and has a successor, and logs a failure. This
+/// is the first step of a shutdown, for a service that cannot use [`shutdown_signal`].
+pub async fn step_down<M: RawStateMachine>(replica: &Replica<M>) {
+    if replica.status().state == State::Leader {
+        match replica.transfer_leadership(None).await {
+            // A sole voter has no successor.
+            Ok(_) | Err(TransferError::Invalid(_)) => {}
+            Err(error) => tracing::warn!(%error, "cannot transfer leadership"),
+        }
+    }
 }

@@ -60,6 +60,14 @@ impl Program {
         fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
 
+    /// Waits until the process has logged `text`.
+    pub fn await_log(&self, text: &str) {
+        eventually(|| {
+            let log = self.log();
+            log.contains(text).then_some(()).ok_or(log)
+        });
+    }
+
     /// Sends a request with the given header lines. Returns the response status, or `None` if the
     /// server closes the connection.
     pub fn status(&self, method_and_path: &str, headers: &[&str]) -> Option<u16> {
@@ -102,16 +110,16 @@ impl Program {
 
     /// Sends SIGTERM and waits for the process to exit.
     pub fn terminate(&mut self) {
-        self.terminate_during(|| {});
+        self.terminate_during(|_| {});
     }
 
     /// Like [`terminate`](Self::terminate), but calls `draining` once the client port is closed.
-    pub fn terminate_during(&mut self, draining: impl FnOnce()) {
+    pub fn terminate_during(&mut self, draining: impl FnOnce(&Self)) {
         self.stop_with("TERM", draining);
     }
 
     /// Like [`terminate_during`](Self::terminate_during), with the name of another signal.
-    pub fn stop_with(&mut self, signal: &str, draining: impl FnOnce()) {
+    pub fn stop_with(&mut self, signal: &str, draining: impl FnOnce(&Self)) {
         let kill = format!("kill -{signal} {}", self.process.id());
         let sent = Command::new("sh").args(["-c", &kill]).status();
         assert!(sent.is_ok_and(|status| status.success()));
@@ -119,7 +127,7 @@ impl Program {
             Ok(_) => Err("the client port is still open".to_owned()),
             Err(_) => Ok(()),
         });
-        draining();
+        draining(self);
         let status = eventually(|| {
             let status = self.process.try_wait().expect("process should exist");
             status.ok_or_else(|| "the process is still running".to_owned())

@@ -247,7 +247,7 @@ fn sigterm_completes_requests_and_disconnects_idle_clients() {
     let mut producer = connect("use marker\r\nput 0 0 60 2\r\nx", "");
     eventually(|| containing(jobs.exchange("list-tubes\r\nquit\r\n"), "marker"));
 
-    jobs.terminate_during(|| {
+    jobs.terminate_during(|_| {
         assert_eq!(read_to_string(idle).unwrap(), "");
         assert_eq!(read_to_string(worker).unwrap(), "");
         producer.write_all(b"y\r\n").unwrap();
@@ -281,7 +281,7 @@ fn stats_has_all_fields_of_beanstalkd() {
 fn sigint_stops_the_replica_cleanly() {
     let mut jobs = Program::start(JOBS, &[]);
     eventually(|| containing(jobs.exchange(PUT), "INSERTED"));
-    jobs.stop_with("INT", || {});
+    jobs.stop_with("INT", |_| {});
 }
 
 #[test]

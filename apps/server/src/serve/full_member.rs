@@ -7,8 +7,10 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{io, thread};
 
+use apps_common::shutdown::await_transfer;
 use littleraft::error::{StartError, StopReason};
 use littleraft::{Builder, Replica};
+use littleraft_admin::step_down;
 use tokio::sync::{oneshot, watch};
 
 use super::process::api_runtime;
@@ -77,9 +79,8 @@ pub(super) fn serve(
                 let api = api(config, monitoring, &replica, reader.clone(), tokens)?;
                 drop(early);
                 let failed = failed(&replica, reader);
-                Ok::<_, ServeError>(
-                    serve_api(config, api.into(), failed, ports, stopping.clone()).await,
-                )
+                let draining = after_transfer(replica.clone(), stopping.clone());
+                Ok::<_, ServeError>(serve_api(config, api.into(), failed, ports, draining).await)
             })?;
             drop(runtime);
             monitoring.metrics.remove_store();
@@ -105,6 +106,21 @@ pub(super) fn serve(
         Some(error) => Err(error),
         None => Ok(ended.or(stopped.err())),
     }
+}
+
+/// Passes on the shutdown signal once a leader has transferred leadership, so that the other
+/// members do not depend on this one while it drains its requests.
+fn after_transfer(
+    replica: Replica<Store>,
+    mut stopping: watch::Receiver<bool>,
+) -> watch::Receiver<bool> {
+    let (sender, draining) = watch::channel(false);
+    tokio::spawn(async move {
+        drop(stopping.wait_for(|stop| *stop).await);
+        await_transfer(step_down(&replica)).await;
+        sender.send_replace(true);
+    });
+    draining
 }
 
 /// Starts the replica, and waits until it has entered its cluster or is waiting for a repair.

@@ -96,6 +96,31 @@ fn acknowledged_writes_survive_kill_9() {
     });
 }
 
+#[test]
+fn leader_transfers_leadership_before_it_stops_serving() {
+    until("a transfer within its timeout", || {
+        block_on(async {
+            let mut servers = Server::three();
+            let mut leader = servers.remove(leader(&servers).await);
+            put(&servers, 0, "before").await;
+            let (mut kv, before) = (servers[0].kv().await, leader.logged().len());
+            leader.request_stop();
+            while leader.exit_status().is_none() {
+                let request = PutRequest {
+                    key: Bytes::from_static(b"during"),
+                    ..PutRequest::default()
+                };
+                kv.put(request).await.expect("put should succeed");
+            }
+            let log = &leader.logged()[before..];
+            let (serving, _) = log.split_once(" stopping").expect(log);
+            let is_transferred = serving.contains("stepped down");
+            assert!(is_transferred || serving.contains("timed out"), "{log}");
+            is_transferred
+        })
+    });
+}
+
 /// As in etcd, the reported Raft index excludes uncommitted entries that exist only in the leader's
 /// log.
 #[test]

@@ -8,6 +8,7 @@ use apps_common::Connector;
 use axum::http::HeaderName;
 use littleraft::membership::ReplicaId;
 
+use crate::http::handover::Handover;
 use crate::http::peers::Peers;
 use crate::service::Service;
 use crate::statements::streams::Streams;
@@ -47,6 +48,7 @@ pub struct Api {
     pub(super) options: ApiOptions,
     pub(super) peers: Peers,
     pub(super) streams: Arc<Streams>,
+    pub(super) handover: Handover,
     /// The last term in which this replica, as the leader, had applied all entries of earlier
     /// terms.
     pub(super) caught_up_term: AtomicU64,

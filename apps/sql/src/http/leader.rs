@@ -5,14 +5,15 @@
 //! log (see [`receipts`](crate::state::receipts)). If the request was committed, the replica takes
 //! the response from the log. Otherwise, it sends the request to the next leader, unless the
 //! request contains SQL and the former leader does not respond. That SQL may have crashed or
-//! stalled the leader, and repeating it would then cost the quorum.
+//! stalled the leader, and repeating it would then cost the quorum. A leader that has announced its
+//! shutdown (see [`handover`](super::handover)) need not respond.
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use apps_common::{shutdown, until_isolated};
+use apps_common::until_isolated;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
@@ -39,8 +40,6 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const BACKOFF: Duration = Duration::from_millis(20);
 /// The time in which a former leader must respond for its statements to be repeated.
 pub(super) const SURVIVAL_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a leader that is shutting down keeps its role for the sake of running requests.
-const STEP_DOWN_DELAY: Duration = Duration::from_secs(1);
 
 /// A buffered request that can be retried.
 struct Pending {
@@ -78,18 +77,6 @@ pub async fn forward(State(api): State<Arc<Api>>, request: Request, next: Next) 
             let answer = call.handle_locally(origin.unwrap_or_default()).await;
             answer.unwrap_or_else(|| misdirected.into_response())
         }
-    }
-}
-
-/// Transfers leadership if the running requests delay a shutdown. The client port is already closed
-/// at that point, so the other replicas cannot forward requests until there is a new leader.
-pub async fn step_down_on_slow_shutdown(api: Arc<Api>) {
-    shutdown::draining().await;
-    sleep(STEP_DOWN_DELAY).await;
-    let replica = &api.service.replica;
-    if replica.status().leader == Some(replica.id()) {
-        // This fails on a sole replica, which blocks no other replica.
-        let _ = replica.transfer_leadership(None).await;
     }
 }
 
@@ -188,6 +175,7 @@ impl Pending {
     /// the leader in the request's term.
     async fn handle_locally(&self, origin: Origin) -> Option<Response> {
         let (api, term) = (&self.api, origin.term?);
+        let _running = api.handover.delay().await;
         if *api.service.leadership.borrow() != Some((term, api.id)) {
             return None;
         }
@@ -218,8 +206,14 @@ impl Pending {
             // A frozen or partitioned leader does not close its connections.
             () = self.wait_for_new_leader(term) => {
                 let outcome = self.find_outcome(term, &awaited, "the leader has changed").await;
-                if outcome.is_some() || !is_statement(&self.parts.uri) {
-                    return outcome;
+                match outcome.as_ref().map(Response::status) {
+                    // The response may have been overtaken by the leadership transfer.
+                    Some(StatusCode::BAD_GATEWAY) => {
+                        let sent = timeout(SURVIVAL_TIMEOUT, sending).await;
+                        return sent.ok().and_then(Result::ok).or(outcome);
+                    }
+                    None if self.is_suspect(term) => {}
+                    _ => return outcome,
                 }
                 let sent = timeout(SURVIVAL_TIMEOUT, sending).await;
                 let has_survived = matches!(sent, Ok(Ok(_) | Err(PeerError::Refused)));
@@ -238,9 +232,14 @@ impl Pending {
             Err(PeerError::Refused) => None,
             Err(PeerError::Lost(reason)) => {
                 let outcome = self.find_outcome(term, &awaited, &reason).await;
-                outcome.or_else(|| is_statement(&self.parts.uri).then(leader_failed))
+                outcome.or_else(|| self.is_suspect(term).then(leader_failed))
             }
         }
+    }
+
+    /// Returns whether this request may be the reason why the leader of `term` does not respond.
+    fn is_suspect(&self, term: u64) -> bool {
+        is_statement(&self.parts.uri) && !self.api.handover.is_announced(term)
     }
 
     async fn find_outcome(

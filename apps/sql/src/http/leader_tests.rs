@@ -4,7 +4,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use axum::body::to_bytes;
+use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use littleraft::membership::MemberChange;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -81,7 +81,7 @@ impl Intercepted {
 /// Makes a follower the leader after it has forwarded a statement, and checks its response. The
 /// callbacks play the former leader's part before and after the leadership transfer.
 fn check_failover(
-    before: impl AsyncFn(&mut TcpStream),
+    before: impl AsyncFn(&mut TcpStream, &Member),
     after: impl AsyncFn(&mut TcpStream),
     expected: &str,
 ) {
@@ -91,7 +91,7 @@ fn check_failover(
         cluster.run(async {
             let mut request = cluster.forward(follower, "POST", "/v2/pipeline").await;
             let started_at = Instant::now();
-            before(&mut request.connection).await;
+            before(&mut request.connection, follower).await;
             let (replica, successor) = (&leader.api.service.replica, Some(follower.api.id));
             while replica.transfer_leadership(successor).await.is_err() {}
             after(&mut request.connection).await;
@@ -110,7 +110,7 @@ fn check_failover(
 
 #[test]
 fn statement_is_not_repeated_after_a_crash() {
-    let crash = async |connection: &mut TcpStream| {
+    let crash = async |connection: &mut TcpStream, _: &Member| {
         connection.shutdown().await.unwrap();
         // The follower closes its end once it has detected the failure.
         drop(connection.read_to_end(&mut Vec::new()).await);
@@ -121,7 +121,7 @@ fn statement_is_not_repeated_after_a_crash() {
 /// A process that exhausts its memory stalls before it is killed.
 #[test]
 fn statement_is_not_repeated_after_a_stall() {
-    check_failover(async |_| {}, async |_| {}, "LEADER_FAILED");
+    check_failover(async |_, _| {}, async |_| {}, "LEADER_FAILED");
 }
 
 #[test]
@@ -131,7 +131,25 @@ fn statement_is_repeated_after_a_leadership_transfer() {
         // This fails if the follower has stopped waiting.
         drop(connection.write_all(unknown).await);
     };
-    check_failover(async |_| {}, respond, OK);
+    check_failover(async |_, _| {}, respond, OK);
+}
+
+#[test]
+fn statement_is_repeated_after_an_announced_shutdown() {
+    let announce = async |_: &mut TcpStream, follower: &Member| {
+        let status = follower.api.service.replica.status();
+        let path = format!("/replica/{}/stopping/{}", status.cluster_id, status.term);
+        let request = Request::get(path).body(Body::empty()).unwrap();
+        let response = follower.router.clone().oneshot(request).await.unwrap();
+        assert!(response.status().is_success());
+    };
+    let close = async |connection: &mut TcpStream, follower: &Member| {
+        announce(connection, follower).await;
+        connection.shutdown().await.unwrap();
+    };
+    check_failover(close, async |_| {}, OK);
+    // The statement is still running.
+    check_failover(announce, async |_| {}, OK);
 }
 
 #[test]

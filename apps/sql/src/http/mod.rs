@@ -10,6 +10,7 @@ mod bodies;
 mod calls;
 pub mod connections;
 mod file;
+pub mod handover;
 mod health;
 #[cfg(test)]
 mod health_tests;
@@ -73,6 +74,7 @@ impl Api {
             service,
             options,
             streams,
+            handover: handover::Handover::default(),
             caught_up_term: AtomicU64::default(),
         })
     }
@@ -82,7 +84,6 @@ impl Api {
     pub fn start_peer_tasks(self: &Arc<Self>, port: u16) {
         let replica = self.service.replica.clone();
         tokio::spawn(announce_port(replica, peers::PORT_NAME, port));
-        tokio::spawn(leader::step_down_on_slow_shutdown(Arc::clone(self)));
         tokio::spawn(policy::initialize(Arc::clone(self)));
         repair::start(self);
     }
@@ -116,6 +117,7 @@ impl Api {
         let of_operator = at_leader(namespaces())
             .route("/metrics", get(metrics::metrics))
             .route("/replica/{cluster}/ready", get(health::for_follower))
+            .route("/replica/{cluster}/stopping/{term}", get(handover::record))
             .route("/replica/{cluster}/databases", get(repair::inventory))
             .route(
                 "/replica/{cluster}/databases/{id}/{index}",

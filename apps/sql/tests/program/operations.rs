@@ -1,10 +1,12 @@
 //! Tests TLS, shutdown and moved replicas.
 
-use std::fs;
 use std::io::{Read, Write, read_to_string};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fs, thread};
 
 use apps_common::Connector;
+use serde_json::json;
 
 use crate::common::archived::{Archived, eventually};
 use crate::common::data_dir::ensure;
@@ -70,15 +72,93 @@ fn moved_leader_is_reachable_after_member_update() {
     eventually(|| cluster.run(&["status"]));
 }
 
-#[test]
-fn sigterm_completes_a_slow_request_without_blocking_the_cluster() {
-    eventually(terminate_leader_during_slow_request);
+/// Sends a request of the Hrana type `kind`, and returns the response if it is successful.
+fn execute(replica: &Program, kind: &str, sql: &str) -> Result<String, String> {
+    let request = json!({"type": kind, "sql": sql, "stmt": {"sql": sql}});
+    let body = json!({"requests": [request, {"type": "close"}]});
+    let (status, response) = replica.call("POST /v2/pipeline", &body.to_string());
+    ensure(
+        status == 200 && !response.contains("error"),
+        response.clone(),
+    )
+    .map(|()| response)
 }
 
-/// Returns an error if the ten-second shutdown timeout expires, which a busy host can cause.
-fn terminate_leader_during_slow_request() -> Result<(), String> {
+/// Repeats a request until `is_done` is set, and returns the number of requests.
+fn repeat(replica: &Program, (kind, sql): (&str, &str), is_done: &AtomicBool) -> usize {
+    let mut count = 0;
+    while !is_done.load(Ordering::SeqCst) {
+        execute(replica, kind, sql).unwrap();
+        count += 1;
+    }
+    count
+}
+
+#[test]
+fn restart_of_the_leader_fails_no_request_on_other_replicas() {
+    eventually(restart_leader_under_load);
+}
+
+/// Returns an error if a timeout of the shutdown expires, which a busy host can cause.
+fn restart_leader_under_load() -> Result<(), String> {
+    const INSERT: &str = "INSERT INTO t VALUES (1)";
+    let requests = [
+        ("execute", "SELECT 1"),
+        ("execute", INSERT),
+        ("sequence", INSERT),
+    ];
     let cluster = Archived::new(SQL, 3);
+    let mut followers = cluster.serve(&[]);
+    let mut leader = followers.pop().unwrap();
+    eventually(|| cluster.run(&["move-leader", "3"]));
+    for follower in &followers {
+        eventually(|| write(&Connector::default(), follower));
+    }
+    let is_done = &AtomicBool::new(false);
+    let counts = thread::scope(|scope| {
+        let clients = Vec::from_iter((0..12).map(|number| {
+            let (replica, request) = (&followers[number % 2], requests[number % 3]);
+            let is_write = usize::from(request.1 == INSERT);
+            scope.spawn(move || is_write * repeat(replica, request, is_done))
+        }));
+        let operator = scope.spawn(|| {
+            eventually(|| {
+                let found = execute(&leader, "execute", "SELECT 'busy' FROM t LIMIT 1 OFFSET 20")?;
+                ensure(found.contains(r#""value":"busy""#), found)
+            });
+            leader.terminate();
+        });
+        let terminated = operator.join();
+        is_done.store(true, Ordering::SeqCst);
+        terminated.unwrap();
+        Vec::from_iter(clients.into_iter().map(|client| client.join().ok()))
+    });
+    let Some(inserted) = counts.into_iter().sum::<Option<usize>>() else {
+        let log = leader.log();
+        assert!(log.contains("timed out"), "a request has failed");
+        return Err(log);
+    };
+    let rows = execute(&followers[0], "execute", "SELECT count(*) FROM t").unwrap();
+    assert!(
+        rows.contains(&format!(r#""value":"{inserted}""#)),
+        "{inserted}: {rows}"
+    );
+    Ok(())
+}
+
+#[test]
+fn slow_drain_does_not_block_the_cluster_despite_a_priority() {
+    eventually(terminate_preferred_leader_during_slow_request);
+}
+
+/// Returns an error after an election or the ten-second shutdown timeout, which a busy host can
+/// cause.
+fn terminate_preferred_leader_during_slow_request() -> Result<(), String> {
+    let cluster = Archived::new(SQL, 3).with_elections();
     let mut replicas = cluster.serve(&[]);
+    // A priority takes effect after ten election timeouts.
+    eventually(|| cluster.run(&["timing", "set", "--heartbeat=50ms", "--election=250ms"]));
+    eventually(|| cluster.run(&["member", "set-priority", "1", "1"]));
     eventually(|| cluster.run(&["move-leader", "1"]));
     let mut leader = replicas.remove(0);
     eventually(|| write(&Connector::default(), &leader));
@@ -89,8 +169,14 @@ fn terminate_leader_during_slow_request() -> Result<(), String> {
     slow.read_exact(&mut [0]).unwrap();
 
     let mut result = Ok(());
-    leader.terminate_during(|| {
+    leader.terminate_during(|leader| {
         assert_eq!(read_to_string(idle).unwrap(), "");
+        let before = leader.log().len();
+        eventually(|| {
+            let log = leader.log();
+            let has_returned = log[before..].contains("is the leader");
+            ensure(has_returned || log.contains("aborting the requests"), log)
+        });
         result = write(&Connector::default(), &replicas[0]).and_then(|()| {
             let response = slow.write_all(BODY.as_bytes());
             let response = response.and_then(|()| read_to_string(slow));
@@ -98,8 +184,6 @@ fn terminate_leader_during_slow_request() -> Result<(), String> {
             ensure(response.contains(OK), response)
         });
     });
-    let has_timed_out = leader.log().contains("aborting the requests");
-    assert!(result.is_ok() || has_timed_out, "{result:?}");
     result
 }
 
