@@ -16,7 +16,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .members([(1, "127.0.0.1:7191")])
         .data_dir(dir.path().join("1"));
     // Never start empty while the archive has data.
-    let builder = archive.attach(builder, || "restore the archive".into());
+    let builder = archive.attach(builder);
     let replica = builder.start(Counter::default)?;
     replica.started().wait()?;
     let archiver = archive.write(&replica, Settings::default())?;

@@ -17,7 +17,6 @@ use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, check_format, cluster_token, rec
 use crate::metrics::Metrics;
 use crate::process::exit_on_stdin_eof;
 use crate::replay::Restorable;
-use crate::restore_command::RestoreCommand;
 use crate::tls::{ClientTlsOptions, PeerTlsOptions};
 
 /// A running replica, its archive and its metrics.
@@ -101,8 +100,7 @@ impl ReplicaOptions {
         Staging::new(&self.data_dir).finish()?;
         check_format(&self.data_dir, name)?;
         if let Some((archive, _)) = &archive {
-            let command = self.restore_command();
-            builder = archive.attach(builder, move || command.hint());
+            builder = archive.attach(builder);
         }
         let replica = start(builder)?;
         replica.started().wait()?;
@@ -155,20 +153,6 @@ impl ReplicaOptions {
             return Ok(builder.members(self.members.clone()));
         };
         Ok(builder.join(&self.join).address(address))
-    }
-
-    fn restore_command(&self) -> RestoreCommand {
-        let members = self.members.iter().map(|(id, at)| format!("{id}={at}"));
-        let flags = [
-            format!("--id={}", self.id),
-            format!("--members={}", Vec::from_iter(members).join(",")),
-        ];
-        let token = self
-            .cluster_token
-            .iter()
-            .map(|token| format!("--cluster-token={token}"));
-        let flags = flags.into_iter().chain(token);
-        RestoreCommand::new(&["restore"], &self.archive, &self.data_dir, flags)
     }
 
     /// Without this check, the state in an old data directory would appear to be empty.

@@ -17,14 +17,9 @@ impl Archive {
     /// archive.
     ///
     /// Such a replica waits for a peer that has the cluster's data. If no initial member has any,
-    /// it logs the reason together with the result of `restore_hint`, which explains how to
-    /// restore. Restarting, joining, rejoining and starting a restored cluster do not depend on the
-    /// archive.
-    pub fn attach<M: RawStateMachine>(
-        &self,
-        builder: Builder<M>,
-        restore_hint: impl Fn() -> String + Send + Sync + 'static,
-    ) -> Builder<M> {
+    /// it logs the reason. Restarting, joining, rejoining and starting a restored cluster do not
+    /// depend on the archive.
+    pub fn attach<M: RawStateMachine>(&self, builder: Builder<M>) -> Builder<M> {
         let mut bucket = self.bucket.child();
         bucket.timeouts.response = CHECK_TIMEOUT;
         builder.before_bootstrap(move || {
@@ -39,8 +34,8 @@ impl Archive {
                 Err(error) => format!("the archive is unreachable and may have data ({error})"),
             };
             Err(format!(
-                "{reason}. If all members have lost their data, {}",
-                restore_hint()
+                "{reason}. If a member still has its data, start it. Otherwise, restore the \
+                 archive as described in Little Raft's apps/docs/archive.md"
             ))
         })
     }

@@ -114,7 +114,7 @@ impl Archived {
     }
 
     /// Waits until the newest timeline has a restorable point in time.
-    fn await_snapshot(&self) {
+    pub fn await_snapshot(&self) {
         eventually(|| {
             let list = self.run(&["archive", "list", "--archive-url=archive"])?;
             let newest = list.rsplit(" of cluster ").next().unwrap_or_default();
@@ -133,11 +133,15 @@ impl Archived {
     /// Deletes all data directories and restores them to a point in time. The member files next to
     /// the directories are kept.
     pub fn restore(&self, moment: &str) {
+        self.restore_all(&["--at", moment]);
+    }
+
+    fn restore_all(&self, target: &[&str]) {
         let restore = |id: u64, flags: &[&str]| {
             fs::remove_dir_all(self.path(&id.to_string())).expect("data directory should exist");
             self.restore_one(id, flags).expect("restore should succeed")
         };
-        let printed = restore(1, &["--at", moment]);
+        let printed = restore(1, target);
         for id in 2..=self.size {
             let rest = printed.split("--timeline ").nth(1);
             let rest = rest.expect("restore should print the timeline ID");
@@ -146,7 +150,7 @@ impl Archived {
     }
 
     /// Verifies the archive once it has all writes, and then deletes all data. The replicas must
-    /// refuse to start empty, and are restored with the commands that they log.
+    /// refuse to start empty, and are then restored.
     pub fn lose_all_disks(&self, replicas: Vec<Program>) -> Vec<Program> {
         self.moment();
         self.run(&["archive", "verify", "--archive-url=archive"])
@@ -154,16 +158,12 @@ impl Archived {
         drop(replicas);
         (1..=self.size).for_each(|id| self.wipe(id));
         let waiting = self.spawn(&[]);
-        let commands = Vec::from_iter(waiting.iter().map(logged_restore_command));
-        drop(waiting);
-        let mut timeline = String::new();
-        for command in commands {
-            let printed = outcome(Command::new("sh").args(["-c", &(command + &timeline)]));
-            let printed = printed.expect("logged command should succeed");
-            if let Some((_, rest)) = printed.split_once("--timeline ") {
-                timeline = format!(" --timeline {}", &rest[..16]);
-            }
+        for replica in &waiting {
+            replica.await_log("apps/docs/archive.md");
+            assert!(!replica.log().contains("has started"));
         }
+        drop(waiting);
+        self.restore_all(&[]);
         self.start(&[])
     }
 
@@ -178,11 +178,7 @@ impl Archived {
     pub fn bootstrap_without_archive(&self) {
         let mut command = self.command(&["serve"]);
         command.env_remove("LITTLE_RAFT_ARCHIVE_URL");
-        let replica = Program::serve(command.args(self.member(1)));
-        eventually(|| {
-            let log = replica.log();
-            log.contains("has started").then_some(()).ok_or(log)
-        });
+        Program::serve(command.args(self.member(1))).await_log("has started");
     }
 
     pub fn restore_one(&self, id: u64, flags: &[&str]) -> Result<String, String> {
@@ -207,7 +203,7 @@ impl Archived {
     }
 
     /// Sets a long election timeout, so that a busy host does not cause elections.
-    fn disable_elections(&self, serve_flags: &[&str]) {
+    pub fn disable_elections(&self, serve_flags: &[&str]) {
         let mut words = vec!["timing", "set", "--election", "10s"];
         words.extend(
             serve_flags
@@ -233,17 +229,6 @@ impl Archived {
         let members = self.members.clone();
         [format!("--id={id}"), members, format!("--data-dir={id}")]
     }
-}
-
-/// Waits until a replica refuses to start empty, and returns the restore command that it logs.
-fn logged_restore_command(replica: &Program) -> String {
-    eventually(|| {
-        let log = replica.log();
-        assert!(!log.contains("has started"), "{log}");
-        let rest = log.split_once("For this member, run `");
-        let command = rest.and_then(|(_, rest)| Some(rest.split_once('`')?.0.to_owned()));
-        command.ok_or(log)
-    })
 }
 
 fn outcome(command: &mut Command) -> Result<String, String> {

@@ -1,11 +1,12 @@
 //! Tests point-in-time recovery of the queue, including the parts that all apps share.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Write, read_to_string};
 use std::net::TcpStream;
 use std::sync::mpsc;
 use std::{fs, thread};
 
 use crate::common::archived::{Archived, eventually};
+use crate::common::data_dir::ensure;
 use crate::common::program::{Program, free_address};
 
 const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");
@@ -52,20 +53,11 @@ fn restored_cluster_admits_only_replicas_with_its_token() {
     cluster.moment();
     drop(jobs);
     cluster.wipe(1);
-    let await_log = |replica: Program, text: &str| {
-        eventually(|| {
-            let log = replica.log();
-            log.contains(text).then_some(()).ok_or(log)
-        });
-    };
-    // An empty replica logs the restore command.
-    await_log(cluster.serve_one(1, &token), token[0]);
-    cluster.wipe(1);
     cluster.restore_one(1, &token).unwrap();
 
     let _first = cluster.serve_one(1, &token);
     let staging = cluster.join(2, free_address(), &["--cluster-token=staging"]);
-    await_log(staging, "different token");
+    staging.await_log("different token");
     let third = cluster.join(3, free_address(), &token);
     assert_eq!(send_request(&third, "peek 1"), "FOUND 1 3\r\nold\r\n");
 }
@@ -145,6 +137,64 @@ fn every_write_acknowledged_during_shutdown_is_archived() {
     cluster.restore_one(1, &["--read-only"]).expect("restore");
     let found = send_request(&cluster.serve(&[])[0], &format!("peek {last}"));
     assert!(found.starts_with("FOUND"), "job {last}: {found}");
+}
+
+#[test]
+fn former_leader_archives_the_writes_of_its_drain() {
+    eventually(write_during_the_drain_of_a_leader);
+}
+
+/// Returns an error if a timeout of the shutdown expires, which a busy host can cause.
+fn write_during_the_drain_of_a_leader() -> Result<(), String> {
+    let mut cluster = Archived::new(JOBS, 3);
+    let mut leader = cluster.serve_one(1, &[]);
+    // The successor does not archive the write in time.
+    cluster.max_lag = "1h";
+    let followers = [2, 3].map(|id| cluster.serve_one(id, &[]));
+    cluster.disable_elections(&[]);
+    eventually(|| cluster.run(&["move-leader", "1"]));
+    cluster.await_snapshot();
+    let mut producer = TcpStream::connect(leader.address).unwrap();
+    // Once the tube exists, the replica has also begun to read the `put` in the same packet.
+    producer
+        .write_all(b"use marker\r\nput 0 0 60 4\r\nla")
+        .unwrap();
+    eventually(|| {
+        let tubes = send_request(&leader, "list-tubes");
+        ensure(tubes.contains("marker"), tubes)
+    });
+
+    let (mut stats, mut response) = (String::new(), Ok(String::new()));
+    leader.terminate_during(|_| {
+        stats = send_request(&followers[0], "stats");
+        response = (producer.write_all(b"st\r\n")).and_then(|()| read_to_string(producer));
+    });
+    let log = leader.log();
+    let timeouts = ["timed out", "aborting", "before the last writes"];
+    ensure(!timeouts.iter().any(|text| log.contains(text)), log)?;
+    assert!(!stats.contains("\nleader: 1\n"), "{stats}");
+    assert!(response.unwrap().contains("INSERTED 1"));
+
+    drop(followers);
+    let restored = Archived::new(JOBS, 1);
+    fs::rename(cluster.path("archive"), restored.path("archive")).unwrap();
+    restored.restore_one(1, &["--read-only"]).unwrap();
+    let found = send_request(&restored.serve(&[])[0], "peek 1");
+    assert_eq!(found, "FOUND 1 4\r\nlast\r\n");
+    Ok(())
+}
+
+#[test]
+fn wiped_majority_names_the_running_survivor() {
+    let cluster = Archived::new(JOBS, 3).with_elections();
+    // The pings of a restored cluster do not match the settings of the empty replicas.
+    let mut jobs = cluster.lose_all_disks(cluster.start(&[]));
+    jobs[2].await_log("has started");
+    jobs.drain(..2).for_each(drop);
+    (1..=2).for_each(|id| cluster.wipe(id));
+    for wiped in &[1, 2].map(|id| cluster.serve_one(id, &[])) {
+        wiped.await_log("`recover`");
+    }
 }
 
 #[test]

@@ -49,7 +49,7 @@ fn restore_discards_lines_after_the_chosen_time() {
 }
 
 #[test]
-fn wiped_cluster_logs_a_working_restore_command() {
+fn wiped_cluster_waits_for_a_restore() {
     let cluster = Archived::new(env!("CARGO_BIN_EXE_little-raft-logs"), 1);
     let logs = cluster.start(&[]);
     push(&logs[0], "old");

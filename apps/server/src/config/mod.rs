@@ -298,8 +298,6 @@ pub struct Config {
     pub lease_checkpoints: Option<Duration>,
     /// The archive and its write settings, if configured. Always `None` for a witness.
     pub archive: Option<(Archive, Settings)>,
-    /// The archive flags as given, from which the restore command is built.
-    pub archive_args: WriteArgs,
     /// The cluster token.
     pub token: String,
     /// The ports on which the server listens for clients.
@@ -419,7 +417,6 @@ impl Config {
             } else {
                 (args.archive.open()).map_err(|error| ConfigError::Archive(error.to_string()))?
             },
-            archive_args: args.archive.clone(),
             token: args.member.initial_cluster_token.clone(),
             certificates_in_use: certificates_in_use::of(&client_ports, of_peers),
             client_ports,

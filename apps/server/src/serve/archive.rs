@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use apps_common::{ArchiveHandle, RestoreCommand};
+use apps_common::ArchiveHandle;
 use littleraft::{Builder, Replica};
 use littleraft_admin::cli::Staging;
 
@@ -19,26 +19,10 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 /// If an archive is configured, prevents the bootstrap of an empty cluster while the archive may
 /// have data.
 pub(super) fn attach(config: &Config, builder: Builder<Store>) -> Builder<Store> {
-    let Some((archive, _)) = &config.archive else {
-        return builder;
-    };
-    let command = restore_command(config);
-    archive.attach(builder, move || command.hint())
-}
-
-fn restore_command(config: &Config) -> RestoreCommand {
-    // A cluster is restored without its witnesses, which are added again afterward.
-    let members = config.initial_members.iter();
-    let members = members.filter(|member| !member.is_witness);
-    let members = members.map(|member| format!("{}={}", member.name, member.peer_url));
-    let flags = [
-        format!("--name={}", config.name),
-        format!("--initial-advertise-peer-urls={}", config.peer_url),
-        format!("--initial-cluster={}", Vec::from_iter(members).join(",")),
-        format!("--initial-cluster-token={}", config.token),
-    ];
-    let subcommand = ["snapshot", "restore"];
-    RestoreCommand::new(&subcommand, &config.archive_args, &config.data_dir, flags)
+    match &config.archive {
+        Some((archive, _)) => archive.attach(builder),
+        None => builder,
+    }
 }
 
 /// Completes an interrupted restore, or fails if it must be repeated.

@@ -590,35 +590,27 @@ fn missing_object_is_reported_by_verify_and_by_the_leader() {
     assert!(status.contains("archive verify"), "{status}");
 }
 
-/// Waits until the server logs a restore command, and returns it.
-fn logged_restore_command(server: &Server) -> String {
-    const START: &str = "For this member, run `";
-    until("the restore command", || server.logged().contains(START));
-    let log = server.logged();
-    after(&log, START).split('`').next().unwrap().into()
-}
-
 #[test]
-fn wiped_cluster_waits_and_logs_a_working_restore_command() {
+fn wiped_cluster_waits_for_a_restore() {
     let archive = Archive::new();
-    let token = ["--initial-cluster-token", "it's ours"];
-    let mut three = Server::three_with_elections(&[&archive.flags()[..], &token].concat());
+    let mut three = Server::three_with_elections(&archive.flags());
     archive.put(&endpoints(&three), "old");
     three.iter_mut().for_each(Server::kill);
     three.iter().for_each(remove_data);
     three.iter_mut().for_each(Server::restart);
-    let commands = Vec::from_iter(three.iter().map(logged_restore_command));
-    let mut timeline = String::new();
-    for (server, command) in three.iter_mut().zip(commands) {
-        assert!(server.logged().contains("use a new archive URL"));
+    for server in &three {
+        until("the name of the guide", || {
+            server.logged().contains("apps/docs/archive.md")
+        });
+    }
+    for server in &mut three {
         assert!(server.stop().success());
-        let mut shell = Command::new("sh");
-        let output = shell.args(["-c", &(command + &timeline)]).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        if timeline.is_empty() {
-            let printed = crate::ctl::text(&output.stdout);
-            timeline = format!(" --timeline {}", &after(&printed, "--timeline ")[..16]);
-        }
+        remove_data(server);
+    }
+    let printed = archive.restore(&three[0], &[]).unwrap();
+    let timeline = ["--timeline", &after(&printed, "--timeline ")[..16]];
+    for server in &three[1..] {
+        archive.restore(server, &timeline).unwrap();
     }
     three.iter_mut().for_each(Server::restart);
     for server in &three {

@@ -136,7 +136,7 @@ fn archive_failure_is_reported_and_does_not_block_writes() {
 }
 
 #[test]
-fn wiped_cluster_logs_a_working_restore_command() {
+fn wiped_cluster_waits_for_a_restore() {
     let cluster = Archived::new(SQL, 3);
     let sql = cluster.start(&[]);
     create(&sql[0], "ada");

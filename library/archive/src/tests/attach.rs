@@ -8,7 +8,7 @@ use littleraft::status::Event;
 use super::store::Fault;
 use super::*;
 
-const HINT: &str = "run the restore command";
+const HINT: &str = "apps/docs/archive.md";
 
 /// A three-member cluster. Each start is with an empty storage and without a member file.
 struct Hosts {
@@ -40,7 +40,7 @@ impl Hosts {
                     drop(sender.send(text.to_string()));
                 }
             });
-        let builder = self.archive.attach(builder, || HINT.into());
+        let builder = self.archive.attach(builder);
         (builder.start(List::default).unwrap(), warnings)
     }
 
@@ -91,7 +91,7 @@ fn wiped_member_rejoins_peers_that_start_later() {
                 .cluster(hub.link(id))
                 .config(config())
                 .data_dir(dir.path().join(format!("{id}-{disk}")));
-            let builder = archive.attach(builder, String::new);
+            let builder = archive.attach(builder);
             builder.start(List::default).unwrap()
         };
         let replicas = [1, 2, 3].map(|id| start(id, "old"));
@@ -129,7 +129,7 @@ fn wiped_sole_initial_member_rejoins_the_members_that_joined_it() {
             1 => builder.members([(1, "host:1")]),
             _ => builder.join(["host:1"]).address(format!("host:{id}")),
         };
-        let replica = archive.attach(builder, String::new).start(List::default);
+        let replica = archive.attach(builder).start(List::default);
         let replica = replica.unwrap();
         until("a voter", || replica.status().is_voter);
         replica

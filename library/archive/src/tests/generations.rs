@@ -37,7 +37,7 @@ impl Host {
             restored.unwrap();
         }
         store.fail(fault);
-        let builder = archive.attach(alone().data_dir(data_dir), String::new);
+        let builder = archive.attach(alone().data_dir(data_dir));
         Self {
             member: Member::start(builder, &archive, settings),
             store,

@@ -240,6 +240,10 @@ impl Joiner {
             }
             (Some(Ok(first)), _) => return Ok(Decision::Founded(first)),
             (_, Some((by, reason))) if reason.is_permanent() => JoinError::Rejected { by, reason },
+            // The check may advise a restore, but a rejecting peer may have the data.
+            (Some(Err(JoinError::Check(_))), Some((by, reason))) => {
+                JoinError::Rejected { by, reason }
+            }
             (Some(Err(error)), _) => error,
             (None, Some((by, reason))) => JoinError::Rejected { by, reason },
             (None, None) => self.no_member(),
