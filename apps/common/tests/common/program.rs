@@ -68,10 +68,19 @@ impl Program {
         });
     }
 
+    /// Connects once the replica has started, because it closes connections during a slow start.
+    pub fn connect(&self) -> TcpStream {
+        eventually(|| {
+            let log = self.log();
+            log.contains("has started").then_some(()).ok_or(log)
+        });
+        TcpStream::connect(self.address).expect("server should be listening")
+    }
+
     /// Sends a request with the given header lines. Returns the response status, or `None` if the
     /// server closes the connection.
     pub fn status(&self, method_and_path: &str, headers: &[&str]) -> Option<u16> {
-        let mut stream = TcpStream::connect(self.address).expect("server should be listening");
+        let mut stream = self.connect();
         let head = format!(
             "{method_and_path} HTTP/1.1\r\n{}\r\n\r\n",
             headers.join("\r\n")
@@ -97,7 +106,7 @@ impl Program {
 
     /// Sends `text` and reads the response until the server closes the connection.
     pub fn exchange(&self, text: &str) -> String {
-        let mut stream = TcpStream::connect(self.address).expect("server should be listening");
+        let mut stream = self.connect();
         stream
             .write_all(text.as_bytes())
             .expect("request should be sent");

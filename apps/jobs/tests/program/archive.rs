@@ -115,7 +115,7 @@ fn sigterm_archives_the_last_writes() {
 fn every_write_acknowledged_during_shutdown_is_archived() {
     let cluster = Archived::new(JOBS, 1);
     let mut jobs = cluster.start(&[]).remove(0);
-    let stream = TcpStream::connect(&jobs.address).expect("connect");
+    let stream = jobs.connect();
     let (acknowledge, acknowledged) = mpsc::channel();
     let client = thread::spawn(move || {
         let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
@@ -154,7 +154,7 @@ fn write_during_the_drain_of_a_leader() -> Result<(), String> {
     cluster.disable_elections(&[]);
     eventually(|| cluster.run(&["move-leader", "1"]));
     cluster.await_snapshot();
-    let mut producer = TcpStream::connect(leader.address).unwrap();
+    let mut producer = leader.connect();
     // Once the tube exists, the replica has also begun to read the `put` in the same packet.
     producer
         .write_all(b"use marker\r\nput 0 0 60 4\r\nla")

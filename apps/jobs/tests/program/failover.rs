@@ -25,7 +25,7 @@ impl Worker {
     /// Reserves job 1. Reconnects if the request fails during an election, as real workers do.
     fn reserve(replica: &Program) -> Self {
         eventually(|| {
-            let stream = TcpStream::connect(replica.address).unwrap();
+            let stream = replica.connect();
             let timeout = Some(Duration::from_secs(60));
             stream.set_read_timeout(timeout).unwrap();
             let mut worker = Self(BufReader::new(stream));

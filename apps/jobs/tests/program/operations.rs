@@ -218,6 +218,7 @@ fn client_port_verifies_and_reloads_certificates() {
     let cluster = cluster(1);
     let dir = cluster.path("");
     let jobs = cluster.serve_one(1, &[SERVER[0], SERVER[1], "--trusted-ca-file=client.pem"]);
+    drop(jobs.connect());
     let connect = |client: Connector| exchange(&client, jobs.address, "use a\r\n", "USING a");
     connect(connector(&dir, "server", Some("client"))).unwrap();
     connect(connector(&dir, "server", Some("peer"))).unwrap_err();

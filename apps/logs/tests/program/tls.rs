@@ -15,6 +15,7 @@ fn relp_and_tail_use_tls() {
     let dir = cluster.path("");
     tls::generate(&dir, &["server"]);
     let logs = cluster.serve_one(1, &tls::SERVER);
+    drop(logs.connect());
     let send = |client| tls::exchange(&client, logs.address, "1 syslog 5 hello\n", "200 OK");
     eventually(|| send(tls::connector(&dir, "server", None)));
     send(Connector::default()).unwrap_err();

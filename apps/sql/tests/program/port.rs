@@ -34,7 +34,7 @@ fn disconnect_is_detected_after_trailing_bytes() {
     let body = format!(r#"{{"requests":[{{"type":"sequence","sql":"{endless}"}}]}}"#);
     let length = body.len();
     let call = format!("POST /v2/pipeline HTTP/1.1\r\nContent-Length: {length}\r\n\r\n{body}G");
-    let mut caller = TcpStream::connect(sql.address).expect("server should be listening");
+    let mut caller = sql.connect();
     caller
         .write_all(call.as_bytes())
         .expect("request should be sent");
