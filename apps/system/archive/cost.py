@@ -10,10 +10,10 @@ import subprocess
 import sys
 import time
 
-from fixtures import PROGRAM, Cluster, Load, Scene
+from fixtures import Cluster, Load, Scene
 
 MINUTES = float(sys.argv[1]) if len(sys.argv) > 1 else 10
-URL, RATE, ROUNDS = "s3://past/cost", 1_000, 7
+URL, RATE, ROUNDS = "s3://past/cost", 1_000, 3
 
 
 def size(scene):
@@ -34,7 +34,7 @@ def keep_pace(name, cluster, minutes):
 
 def greatest_rate(cluster):
     endpoints = ",".join(member.endpoint for member in cluster.members)
-    said = subprocess.run([PROGRAM, "--endpoints", endpoints, "check", "perf", "--load=xl", "--duration=4s"], capture_output=True, text=True)
+    said = subprocess.run(["etcdctl", "--endpoints", endpoints, "check", "perf", "--load=xl"], capture_output=True, text=True)
     return int(re.search(r"(\d+) writes/s", said.stdout)[1])
 
 

@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use littleraft_archive::time::Utc;
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::accounts::{Accounts, ROOT};
 use crate::backup::{identity, logged, remove_data};
 use crate::common::{Server, TestDir, free_port, http};
 use crate::ctl::{after, revision, soon, until};
@@ -221,10 +222,8 @@ fn restore_to_the_revision_before_a_deletion_keeps_authentication() {
     let url = server.client_url.clone();
     archive.put(&url, "secret");
     let before = revision(&url).to_string();
-    soon(&url, &["user", "add", "root:password"]);
-    soon(&url, &["user", "grant-role", "root", "root"]);
-    soon(&url, &["auth", "enable"]);
-    soon(&url, &["--user=root:password", "del", "key"]);
+    Accounts::at(&url).enable_with_root();
+    soon(&url, &[ROOT, "del", "key"]);
     until("the deletion", || {
         archive
             .look(&["get", "key"])
@@ -235,7 +234,7 @@ fn restore_to_the_revision_before_a_deletion_keeps_authentication() {
 
     archive.restore(&server, &["--revision", &before]).unwrap();
     server.restart();
-    let value = soon(&url, &["--user=root:password", "get", "key"]);
+    let value = soon(&url, &[ROOT, "get", "key"]);
     assert_eq!(value, "key\nsecret\n");
     assert!(ended(&["--endpoints", &url, "get", "key"]).is_err());
 }

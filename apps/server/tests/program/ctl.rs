@@ -7,13 +7,12 @@ use crate::bound::output;
 use crate::common::TIMEOUT;
 
 /// Client timeouts that exceed the server's, so that a busy host does not reach them.
-const LONG_TIMEOUTS: [&str; 2] = ["--dial-timeout=30s", "--command-timeout=30s"];
+pub const LONG_TIMEOUTS: [&str; 2] = ["--dial-timeout=30s", "--command-timeout=30s"];
 /// The errors of commands that are not idempotent, if they have already taken effect.
-const ALREADY_DONE: [&str; 4] = [
+const ALREADY_DONE: [&str; 3] = [
     "Peer URLs already exists",
     "member not found",
     "can only promote a learner member:",
-    "name already exists",
 ];
 
 /// Runs the binary. A client command gets long timeouts, unless `args` contains a timeout.

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use littleraft_api::authpb::permission::Type;
 use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::watch_request::RequestUnion;
@@ -15,13 +16,13 @@ use littleraft_api::etcdserverpb::{
 };
 use serde_json::Value;
 
+use crate::accounts::{Accounts, ROOT};
 use crate::bound::{self, block_on};
 use crate::common::skipped::skipped;
 use crate::common::{Server, TestDir};
 use crate::ctl::{self, after, ctl, soon, text};
 use crate::watches::Watches;
 
-const ROOT: &str = "--user=root:secret";
 /// The revision at which the scenario compacts.
 const COMPACTED: i64 = 12;
 
@@ -55,7 +56,7 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
             text(&rejected.stderr).contains("permission denied"),
             "{rejected:?}"
         );
-        soon(url, &[ROOT, "auth", "disable"]);
+        Accounts::at(url).disable();
     }
     assert_eq!(seen(&ours), seen(&first));
 
@@ -79,7 +80,7 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
         }
     });
     soon(url, &["del", "key", "--prefix"]);
-    soon(url, &["role", "delete", "reader"]);
+    Accounts::at(url).delete_role("reader");
     let lease = soon(url, &["lease", "list"]);
     let lease = lease
         .lines()
@@ -153,27 +154,15 @@ fn write_test_data(server: &Server) {
     soon(url, &["compaction", &COMPACTED.to_string()]);
     // The newest write is a deletion.
     soon(url, &["del", "key2"]);
-    for args in [
-        &["role", "add", "reader"][..],
-        &["role", "add", "root"],
-        &[
-            "role",
-            "grant-permission",
-            "reader",
-            "read",
-            "key",
-            "--prefix",
-        ],
-        &["role", "grant-permission", "reader", "readwrite", "a", "b"],
-        &["user", "add", "root:secret"],
-        &["user", "add", "one:first"],
-        &["user", "add", "two", "--no-password"],
-        &["user", "grant-role", "root", "root"],
-        &["user", "grant-role", "one", "reader"],
-        &["auth", "enable"],
-    ] {
-        soon(url, args);
-    }
+    let accounts = Accounts::at(url);
+    accounts.add_role("reader");
+    accounts.add_role("root");
+    accounts.permit("reader", Type::Read, "key", "kez");
+    accounts.permit("reader", Type::Readwrite, "a", "b");
+    accounts.add_user("one", Some("first"));
+    accounts.add_user("two", None);
+    accounts.grant("one", "reader");
+    accounts.enable_with_root();
 }
 
 /// Returns the path of the tool that restores etcd snapshots.
@@ -240,14 +229,7 @@ fn seen(server: &Server) -> Vec<Value> {
     for lease in soon(url, &["lease", "list"]).lines().skip(1) {
         seen.push(shown(&["lease", "timetolive", lease, "--keys"]));
     }
-    for kind in ["user", "role"] {
-        let names = soon(url, &[kind, "list"]);
-        // etcd 3.5 does not list root's permissions.
-        for name in names.lines().filter(|name| *name != "root") {
-            seen.push(name.into());
-            seen.push(shown(&[kind, "get", name]));
-        }
-    }
+    seen.extend(Accounts::at(url).describe().into_iter().map(Value::from));
     seen
 }
 

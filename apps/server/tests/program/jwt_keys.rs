@@ -2,10 +2,10 @@
 
 use std::process::Command;
 
+use crate::accounts::{Accounts, ROOT};
 use crate::common::skipped::skipped;
 use crate::common::{Server, TestDir, free_url};
 use crate::ctl::{ctl, soon};
-use crate::tokens::{ROOT, enable_users};
 use crate::transcript::CHEAP_PASSWORDS;
 
 /// Runs `openssl` in `dir`, and returns whether it succeeded.
@@ -28,7 +28,7 @@ fn check_key(generate: &str, method: &str, other_method: &str) {
     for public in [String::new(), format!(",pub-key={dir}/public")] {
         let valid = flag(method) + &public;
         let server = Server::ours_with(&[&CHEAP_PASSWORDS[..], &[&valid]].concat());
-        enable_users(&server);
+        Accounts::at(&server.client_url).enable_with_root();
         soon(&server.client_url, &[ROOT, "put", "key", "value"]);
 
         let output = ctl(&[

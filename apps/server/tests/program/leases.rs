@@ -20,7 +20,8 @@ use tonic::Response;
 use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;
 
-use crate::common::TIMEOUT;
+use crate::bound::block_on;
+use crate::common::{Server, TIMEOUT};
 use crate::transcript::{Transcript, compare};
 
 fn put(key: &'static str, lease: i64) -> PutRequest {
@@ -260,6 +261,38 @@ fn lock_responses_match_etcd() {
 #[test]
 fn election_responses_match_etcd() {
     compare(elections);
+}
+
+/// Runs a scenario against our server alone, so that it needs no etcd. Checks that the responses
+/// contain the `expected` pairs of a step and a text, in order.
+fn assert_responses(scenario: impl AsyncFn(Channel) -> Vec<String>, expected: &[(&str, &str)]) {
+    let server = Server::ours();
+    let responses = block_on(async { scenario(server.channel().await).await });
+    let mut rest = responses.iter();
+    for (step, text) in expected {
+        let found = rest.any(|response| response.starts_with(step) && response.contains(text));
+        assert!(found, "{step}, {text}: {responses:#?}");
+    }
+}
+
+#[test]
+fn lock_passes_to_the_next_waiter() {
+    let steps = [
+        ("lock", "door/1"),
+        ("the second", "door/2"),
+        ("at the end", "kvs: []"),
+    ];
+    assert_responses(locks, &steps);
+}
+
+#[test]
+fn observer_receives_each_leader() {
+    let steps = [
+        ("observed", "ann"),
+        ("the second", "crown/2"),
+        ("observed", "bob"),
+    ];
+    assert_responses(elections, &steps);
 }
 
 #[test]

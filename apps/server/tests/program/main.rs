@@ -5,6 +5,7 @@
 // Some imports and helpers are used only by tests that need Linux.
 #![cfg_attr(not(target_os = "linux"), allow(unused_imports, dead_code))]
 
+mod accounts;
 mod address_spellings;
 mod archive;
 mod auth;
@@ -38,9 +39,9 @@ mod healing;
 mod hostile;
 mod hostile_clients;
 mod jwt_keys;
+mod keep_alive;
 mod late_boot;
 mod leases;
-mod lock_commands;
 mod long_requests;
 mod maintenance;
 mod manifest;

@@ -278,25 +278,6 @@ fn alarm_can_be_disarmed_after_space_is_freed() {
 }
 
 #[test]
-fn check_perf_runs_and_cleans_up_its_keys() {
-    let server = Server::ours();
-    let run = |args: &[&str]| ctl(&[&["--endpoints", &server.client_url], args].concat());
-    soon(&server.client_url, &["put", "key", "x"]);
-    let checked = run(&["check", "perf", "--duration=500ms"]);
-    let shown = text(&checked.stdout);
-    // Check only the output, because `check perf` may report a failure on a busy host.
-    assert!(shown.contains("Throughput is "), "{checked:?}");
-    let left = soon(&server.client_url, &["get", "", "--prefix", "--keys-only"]);
-    assert_eq!(left.trim(), "key");
-    let rejected = run(&["check", "perf", "--prefix=k"]);
-    assert_eq!(
-        rejected.status.code(),
-        Some(2),
-        "existing keys must not be deleted"
-    );
-}
-
-#[test]
 fn unix_socket_is_served_after_restart() {
     let folder = TestDir::new();
     let url = format!("unix://{}/socket", folder.0.display());

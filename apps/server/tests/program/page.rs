@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use littleraft_dashboard::frame::{Condition, Frame, State};
 
+use crate::accounts::Accounts;
 use crate::common::{Server, free_port, http};
 use crate::ctl::{ctl, soon};
 
@@ -83,13 +84,7 @@ fn late_subscriber_gets_history_and_does_not_delay_shutdown() {
 fn dashboard_is_available_without_quorum() {
     let (mut servers, page) = three_with_a_page();
     let url = servers[0].client_url.clone();
-    for step in [
-        "user add root:secret",
-        "user grant-role root root",
-        "auth enable",
-    ] {
-        soon(&url, &step.split(' ').collect::<Vec<_>>());
-    }
+    Accounts::at(&url).enable_with_root();
     assert!(frames(&page, ROOT).any(|frame| all_run(&frame)));
     servers[1].kill();
     servers[2].kill();
@@ -130,14 +125,7 @@ fn dashboard_shows_all_members_and_requires_authentication() {
     servers[2].restart();
     assert!(moments.any(|frame| all_run(&frame)));
 
-    for step in [
-        "user add root:secret",
-        "user grant-role root root",
-        "auth enable",
-    ] {
-        let words: Vec<&str> = step.split(' ').collect();
-        soon(&url, &words);
-    }
+    Accounts::at(&url).enable_with_root();
     assert!(http(&page, "/frames").starts_with("HTTP/1.1 401 "));
     assert!(http(&page, "/about").contains("www-authenticate: Basic"));
     assert!(frames(&page, ROOT).any(|frame| all_run(&frame)));

@@ -5,13 +5,15 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 
+use littleraft_api::authpb::permission::Type;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
+use crate::accounts::{Accounts, ROOT};
 use crate::common::authority::{Authority, Issued, Side};
-use crate::common::{Server, TestDir, free_port};
+use crate::common::{Server, TestDir, free_port, free_url};
 use crate::ctl::{ctl, soon, text, until};
 
 fn name(path: &Path) -> &str {
@@ -287,13 +289,29 @@ fn peers_and_joining_members_use_tls() {
     }
 }
 
+/// Restarts the server with an additional port without TLS, and returns a client of that port.
+fn accounts(server: &mut Server) -> Accounts {
+    let plain = free_url();
+    let urls = format!("{},{plain}", server.client_url);
+    server.stop();
+    server.set_flag("--listen-client-urls", &urls);
+    server.restart();
+    Accounts::at(&plain)
+}
+
 #[test]
 fn certificate_common_name_identifies_the_user() {
     let folder = TestDir::new();
     let authority = Authority::new(&folder.0.join("ours"));
-    let server = server(&authority.issue("server"), &authority);
+    let mut server = server(&authority.issue("server"), &authority);
     let [root, ann, nobody] = ["root", "ann", "nobody"].map(|name| authority.issue(name));
     serves(&server, &authority, &root);
+    let accounts = accounts(&mut server);
+    accounts.add_user("ann", None);
+    accounts.add_role("reader");
+    accounts.permit("reader", Type::Read, "key", "");
+    accounts.grant("ann", "reader");
+    accounts.enable_with_root();
     let ca = authority.certificate();
     let by = |own: &Issued, args: &[&str]| {
         let connection = ["--endpoints", &server.client_url, "--cacert", name(&ca)];
@@ -305,17 +323,6 @@ fn certificate_common_name_identifies_the_user() {
             Err(text(&output.stderr))
         }
     };
-    for args in [
-        &["user", "add", "root", "--no-password"][..],
-        &["user", "add", "ann", "--no-password"],
-        &["user", "grant-role", "root", "root"],
-        &["role", "add", "reader"],
-        &["role", "grant-permission", "reader", "read", "key"],
-        &["user", "grant-role", "ann", "reader"],
-        &["auth", "enable"],
-    ] {
-        by(&root, args).unwrap_or_else(|error| panic!("{args:?}: {error}"));
-    }
     assert_eq!(by(&root, &["put", "key", "1"]), Ok(()));
     assert_eq!(by(&ann, &["get", "key"]), Ok(()));
     for (who, args) in [(&ann, &["put", "key", "2"][..]), (&nobody, &["get", "key"])] {
@@ -330,7 +337,7 @@ fn certificate_identifies_no_user_without_client_cert_auth() {
     let authority = Authority::new(&folder.0);
     let [own, root] = ["server", "root"].map(|name| authority.issue(name));
     let ca = authority.certificate();
-    let server = Server::ours_with(&[
+    let mut server = Server::ours_with(&[
         "--cert-file",
         name(&own.certificate),
         "--key-file",
@@ -339,19 +346,14 @@ fn certificate_identifies_no_user_without_client_cert_auth() {
         name(&ca),
         "--bcrypt-cost=4",
     ]);
-    let as_root = |command: &str| {
-        let mut args = vec!["--cacert", name(&ca), "--cert", name(&root.certificate)];
-        args.extend(["--key", name(&root.key)]);
-        args.extend(command.split(' '));
-        soon(&server.client_url, &args);
-    };
-    as_root("user add root:secret");
-    as_root("user grant-role root root");
-    as_root("auth enable");
+    serves(&server, &authority, &root);
+    accounts(&mut server).enable_with_root();
     let rejected =
         put(&server, &authority, Some(&root)).expect_err("request without a password should fail");
     assert!(rejected.contains("user name is empty"), "{rejected}");
-    as_root("--user=root:secret put key x");
+    let mut args = vec!["--cacert", name(&ca), "--cert", name(&root.certificate)];
+    args.extend(["--key", name(&root.key), ROOT, "put", "key", "x"]);
+    soon(&server.client_url, &args);
 }
 
 #[test]

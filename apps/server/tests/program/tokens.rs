@@ -5,42 +5,19 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
-use littleraft_api::etcdserverpb::auth_client::AuthClient;
-use littleraft_api::etcdserverpb::{AuthenticateRequest, RangeRequest};
+use littleraft_api::etcdserverpb::RangeRequest;
 use serde_json::json;
 use tonic::{Code, Request};
 
+use crate::accounts::{Accounts, ROOT};
 use crate::bound::block_on;
 use crate::common::{Server, TestDir};
 use crate::ctl::{ctl, soon, until};
 use crate::transcript::CHEAP_PASSWORDS;
 
-pub const ROOT: &str = "--user=root:secret";
-
-pub fn enable_users(server: &Server) {
-    for step in [
-        "user add root:secret",
-        "user grant-role root root",
-        "auth enable",
-    ] {
-        soon(&server.client_url, &step.split(' ').collect::<Vec<_>>());
-    }
-}
-
 /// Returns a token for root issued by `server`.
 fn log_in(server: &Server) -> String {
-    let mut token = None;
-    until("a token", || {
-        let answer = block_on(async {
-            let (name, password) = ("root".into(), "secret".into());
-            let mut auth = AuthClient::new(server.channel().await);
-            let login = AuthenticateRequest { name, password };
-            auth.authenticate(login).await
-        });
-        token = answer.ok().map(|response| response.into_inner().token);
-        token.is_some()
-    });
-    token.expect("wait should have set a value")
+    Accounts::at(&server.client_url).root_token()
 }
 
 /// Waits until `server` has caught up with the cluster, and returns `true` if it accepts `token`.
@@ -89,7 +66,7 @@ fn backup(server: &Server) -> Vec<u8> {
 fn backup_contains_data_and_hashes_but_no_passwords() {
     let server = Server::ours_with(&CHEAP_PASSWORDS);
     soon(&server.client_url, &["put", "a-key", "its-value"]);
-    enable_users(&server);
+    Accounts::at(&server.client_url).enable_with_root();
     let backup = backup(&server);
     let backup = String::from_utf8_lossy(&backup);
     let shown = ["a-key", "its-value", "root", "$2b$", "secret"].map(|text| backup.contains(text));
@@ -99,7 +76,7 @@ fn backup_contains_data_and_hashes_but_no_passwords() {
 #[test]
 fn backup_contains_no_token_signing_key() {
     let server = Server::ours_with(&CHEAP_PASSWORDS);
-    enable_users(&server);
+    Accounts::at(&server.client_url).enable_with_root();
     let genuine = log_in(&server);
     let backup = backup(&server);
     let (signed, signature) = genuine
@@ -130,7 +107,7 @@ fn keys_of(bytes: &[u8]) -> [(Algorithm, EncodingKey); 2] {
 #[test]
 fn token_is_valid_until_issuer_changes_key_or_is_removed() {
     let mut three = Server::three_with(&CHEAP_PASSWORDS);
-    enable_users(&three[0]);
+    Accounts::at(&three[0].client_url).enable_with_root();
     let first = log_in(&three[0]);
     assert!(three.iter().all(|server| counts(&first, server)));
     three[0].kill();
@@ -172,7 +149,7 @@ fn token_is_valid_until_issuer_changes_key_or_is_removed() {
 #[test]
 fn tokens_are_invalid_in_restored_cluster() {
     let mut three = Server::three_with_elections(&CHEAP_PASSWORDS);
-    enable_users(&three[0]);
+    Accounts::at(&three[0].client_url).enable_with_root();
     let token = log_in(&three[2]);
     let folder = TestDir::new();
     let backup = folder.0.join("backup").display().to_string();
@@ -201,10 +178,11 @@ fn tokens_are_invalid_in_restored_cluster() {
 #[test]
 fn disabling_authentication_invalidates_tokens() {
     let server = Server::ours_with(&CHEAP_PASSWORDS);
-    enable_users(&server);
+    Accounts::at(&server.client_url).enable_with_root();
     let token = log_in(&server);
     assert!(counts(&token, &server));
-    soon(&server.client_url, &[ROOT, "auth", "disable"]);
-    soon(&server.client_url, &["auth", "enable"]);
+    let accounts = Accounts::at(&server.client_url);
+    accounts.disable();
+    accounts.enable();
     assert!(!counts(&token, &server));
 }

@@ -9,17 +9,11 @@ use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
 use littleraft_api::etcdserverpb::range_request;
 
-use super::auth_calls::AuthCommand;
-use super::check::CheckCommand;
 use super::credentials::Credentials;
-use super::elect_calls::ElectArgs;
 use super::lease_calls::LeaseCommand;
-use super::lock_calls::LockArgs;
 use super::maintenance_calls::{AlarmCommand, CompactionArgs, EndpointCommand};
 use super::member_args::{IdArgs, MemberCommand, TimingCommand};
-use super::role_calls::RoleCommand;
 use super::tls::TlsArgs;
-use super::user_calls::UserCommand;
 use super::watch_calls::WatchArgs;
 use super::{ClientError, DeleteRangeRequest, PutRequest, RangeRequest};
 use crate::times::seconds;
@@ -105,27 +99,11 @@ pub enum ClientCommand {
     Get(GetArgs),
     /// Delete a key or a range of keys.
     Del(DelArgs),
-    /// Run a transaction read from standard input: comparisons, success requests and failure
-    /// requests, each followed by a blank line.
-    Txn(TxnArgs),
     /// Watch a key or a range of keys, and print each change until interrupted.
     Watch(WatchArgs),
     /// Grant, list, renew and revoke leases.
     #[command(subcommand)]
     Lease(LeaseCommand),
-    /// Acquire a lock and hold it while a command runs, or until interrupted.
-    Lock(LockArgs),
-    /// Campaign in an election and remain the leader until interrupted.
-    Elect(ElectArgs),
-    /// Manage users.
-    #[command(subcommand)]
-    User(UserCommand),
-    /// Manage roles and their permissions.
-    #[command(subcommand)]
-    Role(RoleCommand),
-    /// Enable or disable authentication.
-    #[command(subcommand)]
-    Auth(AuthCommand),
     /// Print the status of each endpoint.
     Status,
     /// Print the health, status or checksum of each endpoint.
@@ -134,9 +112,6 @@ pub enum ClientCommand {
     /// List or disarm alarms.
     #[command(subcommand)]
     Alarm(AlarmCommand),
-    /// Check the performance of the cluster.
-    #[command(subcommand)]
-    Check(CheckCommand),
     /// Discard the key history before a revision.
     #[command(visible_alias = "compact")]
     Compaction(CompactionArgs),
@@ -153,14 +128,6 @@ pub enum ClientCommand {
     // Listed last in `--help`.
     #[command(subcommand, display_order = 100)]
     Timing(TimingCommand),
-}
-
-/// The arguments of `txn`.
-#[derive(Args, Clone, Debug)]
-pub struct TxnArgs {
-    /// Accepted for compatibility with etcdctl.
-    #[arg(long, short)]
-    pub interactive: bool,
 }
 
 /// The arguments of `put`.
@@ -183,11 +150,11 @@ pub struct PutArgs {
 }
 
 impl PutArgs {
-    pub fn request(self, may_read_value: bool) -> Result<PutRequest, ClientError> {
+    pub fn request(self) -> Result<PutRequest, ClientError> {
         let value = match self.value {
             Some(value) => value.into_vec(),
             None if self.ignore_value => Vec::new(),
-            None if may_read_value => {
+            None => {
                 let mut value = Vec::new();
                 if io::stdin().read_to_end(&mut value)? == 0 {
                     return Err(ClientError::Usage(format!(
@@ -197,12 +164,6 @@ impl PutArgs {
                     )));
                 }
                 value
-            }
-            None => {
-                return Err(ClientError::Usage(format!(
-                    "put {}: missing value",
-                    self.key.display()
-                )));
             }
         };
         let lease = i64::from_str_radix(&self.lease, 16).map_err(|_| {
@@ -375,7 +336,7 @@ pub(super) fn range(
 }
 
 /// Returns the exclusive end of the range of keys that start with `prefix`.
-pub(super) fn prefix_end(prefix: &[u8]) -> Bytes {
+fn prefix_end(prefix: &[u8]) -> Bytes {
     match prefix.iter().rposition(|byte| *byte < 0xff) {
         Some(last) => {
             let mut end = prefix[..=last].to_vec();

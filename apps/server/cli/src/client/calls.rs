@@ -1,4 +1,4 @@
-//! The `put`, `get`, `del`, `txn` and `status` commands.
+//! The `put`, `get`, `del` and `status` commands.
 
 use littleraft_api::etcdserverpb::RangeResponse;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
@@ -8,7 +8,7 @@ use tonic::Response;
 use super::endpoints::plain;
 use super::{
     ClientError, DeleteRangeRequest, Endpoints, Kind, Printer, PutRequest, RangeRequest,
-    StatusRequest, TxnRequest,
+    StatusRequest,
 };
 
 /// Sends a request to each endpoint in turn until one responds.
@@ -69,19 +69,6 @@ pub async fn del(
         async move { client.delete_range(request).await.map(Response::into_inner) }
     };
     printer.del(&endpoints.first(Kind::Write, call).await?)
-}
-
-pub async fn txn(
-    endpoints: &Endpoints,
-    request: TxnRequest,
-    printer: &mut Printer,
-) -> Result<(), ClientError> {
-    let call = |channel| {
-        let request = plain(&request);
-        let mut client = KvClient::new(channel).max_decoding_message_size(usize::MAX);
-        async move { client.txn(request).await.map(Response::into_inner) }
-    };
-    printer.txn(&endpoints.first(Kind::Write, call).await?)
 }
 
 pub async fn status(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), ClientError> {

@@ -65,7 +65,7 @@ impl Credentials {
         let (name, password) = match (given(&self.password), user.split_once(':')) {
             (Some(password), _) => (user, password),
             (None, Some((name, password))) => (name.into(), password.into()),
-            (None, None) => (user, terminal::password("Password: ")?),
+            (None, None) => (user, terminal::password()?),
         };
         Ok(Some(Credential::Password(AuthenticateRequest {
             name,

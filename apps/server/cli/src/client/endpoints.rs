@@ -82,14 +82,6 @@ impl Endpoints {
         }
     }
 
-    /// Returns a copy without a command timeout.
-    pub fn without_timeout(&self) -> Self {
-        Self {
-            command_timeout: Duration::MAX,
-            ..self.clone()
-        }
-    }
-
     /// Tries each endpoint in turn and returns the first response.
     pub async fn first<T, F>(
         &self,
@@ -225,18 +217,6 @@ pub fn is_transport_error(status: &Status) -> bool {
 /// Returns `true` if the server is unreachable or unavailable.
 pub fn is_lost(status: &Status) -> bool {
     status.code() == Code::Unavailable || is_transport_error(status)
-}
-
-/// Retries `call` until it succeeds or fails permanently.
-pub async fn until_answered<T>(
-    mut call: impl AsyncFnMut() -> Result<T, ClientError>,
-) -> Result<T, ClientError> {
-    loop {
-        match call().await {
-            Err(error) if error.is_transient() => tokio::time::sleep(PAUSE).await,
-            answer => return answer,
-        }
-    }
 }
 
 fn text_of(status: &Status) -> String {

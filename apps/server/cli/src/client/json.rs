@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use littleraft_api::SCHEMA;
 use littleraft_api::etcdserverpb::{
-    AlarmMember, HashKvResponse, ResponseHeader, StatusResponse, TxnResponse, WatchResponse,
+    AlarmMember, HashKvResponse, ResponseHeader, StatusResponse, WatchResponse,
 };
 use littleraft_api::group::TimingResponse;
 use prost::Message;
@@ -37,32 +37,6 @@ pub fn header(header: &Option<ResponseHeader>) -> Value {
 
 pub fn only_header(of: &Option<ResponseHeader>) -> Value {
     json!({"header": header(of)})
-}
-
-pub fn txn(of: &TxnResponse) -> Value {
-    let mut txn = answer("TxnResponse", of);
-    name_operations(&mut txn);
-    txn
-}
-
-/// Renames the JSON fields of the responses in a transaction to match Go's encoder, which uses the
-/// generated Go names for the `oneof` and its variants.
-fn name_operations(txn: &mut Value) {
-    let operations = txn.get_mut("responses").and_then(Value::as_array_mut);
-    for operation in operations.into_iter().flatten() {
-        let fields = operation.as_object_mut().map(std::mem::take);
-        let response = fields.into_iter().flatten().next();
-        let response = response.map(|(field, mut answer)| {
-            name_operations(&mut answer);
-            match &field[..] {
-                "response_range" => json!({"ResponseRange": answer}),
-                "response_put" => json!({"ResponsePut": answer}),
-                "response_delete_range" => json!({"ResponseDeleteRange": answer}),
-                _ => json!({"ResponseTxn": answer}),
-            }
-        });
-        *operation = json!({"Response": response});
-    }
 }
 
 /// Converts a watch response to JSON. Zero values are included, because the Go client uses a
@@ -114,32 +88,4 @@ pub fn timing(answer: &TimingResponse) -> Value {
         "election_ns": answer.election_ns,
         "agreed": answer.agreed,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use littleraft_api::etcdserverpb::response_op::Response;
-    use littleraft_api::etcdserverpb::{DeleteRangeResponse, ResponseOp};
-
-    use super::*;
-
-    #[test]
-    fn txn_response_names_match_etcdctl() {
-        let deleted = Response::ResponseDeleteRange(DeleteRangeResponse::default());
-        let nested = Response::ResponseTxn(TxnResponse {
-            responses: vec![ResponseOp {
-                response: Some(deleted),
-            }],
-            ..TxnResponse::default()
-        });
-        let answer = TxnResponse {
-            responses: vec![ResponseOp {
-                response: Some(nested),
-            }],
-            ..TxnResponse::default()
-        };
-        let deleted = json!({"Response": {"ResponseDeleteRange": {}}});
-        let nested = json!({"Response": {"ResponseTxn": {"responses": [deleted]}}});
-        assert_eq!(txn(&answer), json!({"responses": [nested]}));
-    }
 }

@@ -1,54 +1,38 @@
 //! The client commands. Their arguments and output match etcdctl's.
 
 mod args;
-mod auth_calls;
 mod backup_calls;
 mod calls;
-mod check;
 pub(crate) mod credentials;
-mod elect_calls;
 pub(crate) mod endpoints;
 mod json;
 mod lease_calls;
-mod lock_calls;
 mod maintenance_calls;
 mod member_args;
 mod member_calls;
 mod print;
 mod renewal;
-mod role_calls;
-mod session;
 mod terminal;
 mod tls;
-mod txn_text;
-mod user_calls;
 mod views;
 mod watch_calls;
 
-use std::io::{self, Read};
-use std::process::{ExitCode, ExitStatus};
+use std::io;
+use std::process::ExitCode;
 
 use littleraft_api::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, StatusRequest,
-    TxnRequest,
+    DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, StatusRequest,
 };
 use tokio::runtime::Runtime;
 
 pub use args::{ClientCommand, Connection, GetArgs, OutputFormat};
-pub use auth_calls::AuthCommand;
 pub use backup_calls::receive_backup;
-pub use check::CheckCommand;
 pub use credentials::Credentials;
-pub use elect_calls::ElectArgs;
 pub use lease_calls::LeaseCommand;
-pub use lock_calls::LockArgs;
 pub use maintenance_calls::{AlarmCommand, CompactionArgs, EndpointCommand};
 pub use member_args::{MemberCommand, TimingCommand};
 pub use print::{print_row, size};
-pub use role_calls::{Keys, PermissionKind, RoleCommand};
 pub use tls::TlsArgs;
-pub use txn_text::parse as parse_txn;
-pub use user_calls::{AddArgs, PasswordSource, UserCommand};
 pub use views::watch_views;
 pub use watch_calls::WatchArgs;
 
@@ -85,34 +69,16 @@ pub enum ClientError {
         /// The status returned by the server.
         status: tonic::Status,
     },
-    /// The cluster failed `check perf`.
-    #[error("the cluster cannot sustain this load")]
-    TooSlow,
-    /// The lease of a lock or election has expired, or may have expired.
-    #[error("session expired: {0}; another client may now hold the lock or leadership")]
-    SessionExpired(String),
-    /// The user interrupted `lock` or `elect` while it was waiting.
-    #[error("interrupted while waiting for the lock or leadership")]
-    Stopped,
-    /// The command run by `lock` failed.
-    #[error("the command failed: {0}")]
-    Command(ExitStatus),
     /// An I/O error occurred.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
 impl ClientError {
-    /// Returns the exit code: 2 for a usage error, the child's exit code for a command run by
-    /// `lock`, and 1 otherwise.
+    /// Returns the exit code: 2 for a usage error, and 1 otherwise.
     pub fn exit_code(&self) -> ExitCode {
         match self {
             Self::Usage(_) => ExitCode::from(2),
-            // Like etcdctl, exit with 255 if the command was killed by a signal.
-            Self::Command(status) => {
-                let code = status.code().and_then(|code| u8::try_from(code).ok());
-                ExitCode::from(code.unwrap_or(255))
-            }
             _ => ExitCode::from(1),
         }
     }
@@ -153,8 +119,6 @@ fn hint_for(status: &tonic::Status) -> &'static str {
         "etcdserver: request timed out" => UNKNOWN_OUTCOME_HINT,
         endpoints::WRITE_TIMED_OUT => "; check with `member list`",
         "etcdserver: requested lease not found" => "; run `lease list` to see the IDs",
-        "etcdserver: user name not found" => "; run `user list` to see the users",
-        "etcdserver: role name not found" => "; run `role list` to see the roles",
         "etcdserver: member not found" => "; run `member list` to see the IDs",
         "etcdserver: given member URLs are invalid" => {
             "; expected a single URL such as http://10.0.0.4:2380 (https:// if the members use \
@@ -178,7 +142,7 @@ pub fn run(connection: &Connection, command: ClientCommand) -> Result<(), Client
         let mut printer = Printer::new(connection.write_out, connection.hex);
         match command {
             ClientCommand::Put(args) => {
-                let request = args.request(true)?;
+                let request = args.request()?;
                 calls::put(&endpoints, request, &mut printer).await
             }
             ClientCommand::Get(args) => {
@@ -186,25 +150,9 @@ pub fn run(connection: &Connection, command: ClientCommand) -> Result<(), Client
                 print_range(connection, &args, &answer)
             }
             ClientCommand::Del(args) => calls::del(&endpoints, args.request()?, &mut printer).await,
-            ClientCommand::Txn(_) => {
-                let mut text = String::new();
-                io::stdin().read_to_string(&mut text)?;
-                calls::txn(&endpoints, txn_text::parse(&text)?, &mut printer).await
-            }
             ClientCommand::Watch(args) => watch_calls::watch(&endpoints, args, &mut printer).await,
             ClientCommand::Lease(command) => {
                 lease_calls::lease(&endpoints, command, &mut printer).await
-            }
-            ClientCommand::Lock(args) => lock_calls::lock(&endpoints, args, &mut printer).await,
-            ClientCommand::Elect(args) => elect_calls::elect(&endpoints, args, &mut printer).await,
-            ClientCommand::User(command) => {
-                user_calls::user(&endpoints, command, &mut printer).await
-            }
-            ClientCommand::Role(command) => {
-                role_calls::role(&endpoints, command, &mut printer).await
-            }
-            ClientCommand::Auth(command) => {
-                auth_calls::auth(&endpoints, command, &mut printer).await
             }
             ClientCommand::Status => calls::status(&endpoints, &mut printer).await,
             ClientCommand::Endpoint(command) => {
@@ -212,9 +160,6 @@ pub fn run(connection: &Connection, command: ClientCommand) -> Result<(), Client
             }
             ClientCommand::Alarm(command) => {
                 maintenance_calls::alarm(&endpoints, command, &mut printer).await
-            }
-            ClientCommand::Check(CheckCommand::Perf(args)) => {
-                check::perf(&endpoints, args, &mut printer).await
             }
             ClientCommand::Compaction(args) => {
                 maintenance_calls::compact(&endpoints, args, &mut printer).await

@@ -37,14 +37,6 @@ impl Renewal {
         }
     }
 
-    /// Creates the renewal schedule for a lease that was requested at time `requested_at` and
-    /// granted with a TTL of `ttl` seconds.
-    pub fn granted(endpoints: &Endpoints, id: i64, requested_at: Instant, ttl: i64) -> Self {
-        let mut renewal = Self::new(endpoints, id);
-        renewal.plan(requested_at, ttl);
-        renewal
-    }
-
     fn plan(&mut self, requested_at: Instant, ttl: i64) {
         let ttl = Duration::from_secs(u64::try_from(ttl).unwrap_or(0));
         self.due = requested_at + ttl / 3;

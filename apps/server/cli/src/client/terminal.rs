@@ -7,28 +7,9 @@ use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr
 use super::ClientError;
 
 /// Prompts for a password.
-pub fn password(prompt: &str) -> Result<String, ClientError> {
+pub fn password() -> Result<String, ClientError> {
     let _hidden = EchoGuard::begin();
-    eprint!("{prompt}");
-    line()
-}
-
-/// Prompts for a new password and its confirmation.
-pub fn new_password(user: &str) -> Result<String, ClientError> {
-    let first = password(&format!("Password of {user}: "))?;
-    if first.is_empty() {
-        return Err(ClientError::Usage("empty password".into()));
-    }
-    let again = format!("Type password of {user} again for confirmation: ");
-    if password(&again)? == first {
-        Ok(first)
-    } else {
-        Err(ClientError::Usage("given passwords are different".into()))
-    }
-}
-
-/// Reads a line of standard input.
-pub fn line() -> Result<String, ClientError> {
+    eprint!("Password: ");
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())

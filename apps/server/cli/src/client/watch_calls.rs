@@ -20,7 +20,6 @@ use tonic::{Request, Response, Status, Streaming};
 use super::args::range;
 use super::credentials::Connected;
 use super::endpoints::{PAUSE, is_lost};
-use super::txn_text::words;
 use super::{ClientError, Endpoints, Kind, Printer};
 
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
@@ -361,6 +360,51 @@ fn quoted(bytes: &[u8]) -> String {
         out.extend(chunk.invalid().iter().map(|byte| format!("\\x{byte:02x}")));
     }
     out + "\""
+}
+
+/// Splits a line at whitespace outside quotes.
+fn words(line: &str) -> Option<Vec<String>> {
+    let mut words = Vec::new();
+    let mut rest = line.trim_start();
+    while !rest.is_empty() {
+        let mut word = String::new();
+        if rest.starts_with('"') {
+            (word, rest) = unquote(rest)?;
+        } else if let Some(inner) = rest.strip_prefix('\'') {
+            let (text, after) = inner.split_once('\'')?;
+            word.push_str(text);
+            rest = after;
+        } else {
+            let end = rest.find(char::is_whitespace).unwrap_or(rest.len());
+            word.push_str(&rest[..end]);
+            rest = &rest[end..];
+        }
+        words.push(word);
+        rest = rest.trim_start();
+    }
+    Some(words)
+}
+
+/// Parses a double-quoted string that may contain Go's common escape sequences. Returns the string
+/// and the rest of the line.
+fn unquote(text: &str) -> Option<(String, &str)> {
+    let inner = text.strip_prefix('"')?;
+    let mut out = String::new();
+    let mut chars = inner.char_indices();
+    while let Some((at, c)) = chars.next() {
+        match c {
+            '"' => return Some((out, &inner[at + 1..])),
+            '\\' => out.push(match chars.next()?.1 {
+                'n' => '\n',
+                't' => '\t',
+                'r' => '\r',
+                '0' => '\0',
+                other => other,
+            }),
+            c => out.push(c),
+        }
+    }
+    None
 }
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
-//! A target for user input: flags, URLs and transactions in text form.
+//! A target for user input: flags and URLs.
 
 use arbtest::arbitrary::{Result, Unstructured};
 use clap::Parser;
-use littleraft_cli::client::parse_txn;
 use littleraft_fuzz::{list, mutate, within};
 use littleraft_server::config::{Config, ServeArgs};
 
@@ -25,8 +24,6 @@ const FLAGS: &[(&str, &str)] = &[
     ("--max-request-bytes", "1572864"),
     ("--log-level", "info"),
 ];
-const TXN: &str = "mod(\"key\") > \"0\"\nvalue('other') = \"x\\n\"\n\nput key \"new value\"\nget a b \
-                   --limit=3\n\ndel --prefix key\n";
 
 #[derive(Parser)]
 struct Line {
@@ -50,9 +47,6 @@ pub fn run(u: &mut Unstructured<'_>) -> Result<()> {
             drop(Config::new(&line.serve));
         }
     });
-    let text = damaged(u, TXN)?;
-    let bound = MAX_AMPLIFICATION * text.len() + SLACK_BYTES;
-    within(bound, || drop(parse_txn(&text)));
     Ok(())
 }
 

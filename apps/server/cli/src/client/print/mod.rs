@@ -1,17 +1,14 @@
 //! Output formatting.
 
 mod leases;
-mod users;
 
 use std::io::{self, Write};
 use std::iter;
 use std::time::Duration;
 
-use littleraft_api::etcdserverpb::response_op::Response;
 use littleraft_api::etcdserverpb::{
     AlarmMember, DeleteRangeResponse, HashKvResponse, Member, MemberAddResponse,
-    MemberListResponse, PutResponse, RangeResponse, ResponseHeader, StatusResponse, TxnResponse,
-    WatchResponse,
+    MemberListResponse, PutResponse, RangeResponse, ResponseHeader, StatusResponse, WatchResponse,
 };
 use littleraft_api::group::TimingResponse;
 use littleraft_api::mvccpb::KeyValue;
@@ -19,7 +16,6 @@ use serde_json::Value;
 
 use super::watch_calls::event_type;
 use super::{ClientError, Connection, OutputFormat, json};
-pub use users::span;
 
 /// Prints responses in the selected output format. Keys and values are printed as raw bytes or in
 /// hexadecimal.
@@ -77,14 +73,6 @@ impl Printer {
         match self.format {
             OutputFormat::Simple => Ok(self.simple_del(answer)?),
             OutputFormat::Json => self.json(&json::answer("DeleteRangeResponse", answer)),
-            OutputFormat::Table => no_table(),
-        }
-    }
-
-    pub fn txn(&mut self, answer: &TxnResponse) -> Result<(), ClientError> {
-        match self.format {
-            OutputFormat::Simple => Ok(self.simple_txn(answer)?),
-            OutputFormat::Json => self.json(&json::txn(answer)),
             OutputFormat::Table => no_table(),
         }
     }
@@ -165,18 +153,6 @@ impl Printer {
     pub fn defragmented(&mut self, endpoint: &str) -> Result<(), ClientError> {
         let text = "Finished defragmenting etcd member";
         Ok(writeln!(self.out, "{text}[{endpoint}]")?)
-    }
-
-    /// Prints the results of `check`, each marked PASS or FAIL.
-    pub fn verdicts(&mut self, verdicts: &[(bool, String)]) -> Result<(), ClientError> {
-        for (is_good, text) in verdicts {
-            writeln!(
-                self.out,
-                "{}: {text}",
-                if *is_good { "PASS" } else { "FAIL" }
-            )?;
-        }
-        Ok(())
     }
 
     pub fn members(&mut self, answer: &MemberListResponse) -> Result<(), ClientError> {
@@ -339,11 +315,6 @@ impl Printer {
         }
     }
 
-    /// Prints a line of text, regardless of the output format.
-    pub fn say(&mut self, text: &str) -> Result<(), ClientError> {
-        Ok(writeln!(self.out, "{text}")?)
-    }
-
     /// Prints a confirmation for a response that contains only a header.
     pub fn done(
         &mut self,
@@ -393,29 +364,6 @@ impl Printer {
     fn simple_del(&mut self, answer: &DeleteRangeResponse) -> io::Result<()> {
         writeln!(self.out, "{}", answer.deleted)?;
         answer.prev_kvs.iter().try_for_each(|kv| self.key_value(kv))
-    }
-
-    fn simple_txn(&mut self, answer: &TxnResponse) -> io::Result<()> {
-        writeln!(
-            self.out,
-            "{}",
-            if answer.succeeded {
-                "SUCCESS"
-            } else {
-                "FAILURE"
-            }
-        )?;
-        for response in &answer.responses {
-            writeln!(self.out)?;
-            match &response.response {
-                Some(Response::ResponseRange(answer)) => self.simple_get(answer)?,
-                Some(Response::ResponsePut(answer)) => self.simple_put(answer)?,
-                Some(Response::ResponseDeleteRange(answer)) => self.simple_del(answer)?,
-                Some(Response::ResponseTxn(answer)) => self.simple_txn(answer)?,
-                None => {}
-            }
-        }
-        Ok(())
     }
 
     fn key_value(&mut self, kv: &KeyValue) -> io::Result<()> {

@@ -1,0 +1,84 @@
+//! `lease keep-alive` must survive server failures and report a lost lease.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+
+use crate::bound::{BOUND, ended};
+use crate::common::Server;
+use crate::ctl::{after, soon, text};
+
+/// A command running in the background, which is killed on drop.
+struct Running {
+    process: Option<Child>,
+    printed: Receiver<String>,
+}
+
+impl Running {
+    fn start(endpoints: &str, args: &[&str]) -> Self {
+        let mut process = Command::new(env!("CARGO_BIN_EXE_little-raft"))
+            .args(["--endpoints", endpoints])
+            .args(args)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("process should start");
+        let lines = BufReader::new(process.stdout.take().expect("stream should be piped")).lines();
+        let (sender, printed) = channel();
+        std::thread::spawn(move || {
+            lines
+                .map_while(Result::ok)
+                .try_for_each(|line| sender.send(line))
+        });
+        let process = Some(process);
+        Self { process, printed }
+    }
+
+    fn line(&mut self) -> String {
+        let line = self.printed.recv_timeout(BOUND);
+        line.expect("command should print a line")
+    }
+
+    /// Waits for the command to exit, and returns its exit code and standard error.
+    fn end(mut self) -> (Option<i32>, String) {
+        let process = self.process.take().expect("process should be running");
+        let output = ended(process, BOUND);
+        (output.status.code(), text(&output.stderr))
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Some(process) = &mut self.process {
+            drop(process.kill());
+            drop(process.wait());
+        }
+    }
+}
+
+#[test]
+fn keep_alive_survives_server_failure() {
+    let mut servers = Server::three_with_elections(&[]);
+    let urls: Vec<&str> = servers
+        .iter()
+        .map(|server| server.client_url.as_str())
+        .collect();
+    let all = urls.join(",");
+    let granted = soon(&all, &["lease", "grant", "15"]);
+    let id = after(&granted, "lease ")
+        .split(' ')
+        .next()
+        .expect("output should contain an ID");
+    let mut keeper = Running::start(&all, &["lease", "keep-alive", id]);
+    let kept = format!("lease {id} keepalived with TTL(15)");
+    assert_eq!(keeper.line(), kept);
+    servers[0].kill();
+    for _ in 0..2 {
+        assert_eq!(keeper.line(), kept);
+    }
+    soon(&all, &["lease", "revoke", id]);
+    // Another renewal may have preceded the revocation.
+    let last = std::iter::repeat_with(|| keeper.line()).find(|line| *line != kept);
+    assert_eq!(last, Some(format!("lease {id} expired or revoked.")));
+    assert_eq!(keeper.end(), (Some(0), String::new()));
+}
