@@ -37,6 +37,13 @@ pub enum JoinError {
     /// A bootstrap needs these initial members.
     #[error("a new cluster needs all initial members; waiting for {}", list(.0))]
     MissingMembers(Vec<ReplicaId>),
+    /// A restore needs these initial members.
+    #[error(
+        "a restored cluster needs all initial members; waiting for {}; if a host is lost, restore \
+         again into empty data directories, with a list of members that omits it",
+        list(.0)
+    )]
+    IncompleteRestore(Vec<ReplicaId>),
     /// The member file lists these members, which may have the data of an existing cluster.
     #[error(
         "this host was a member of a cluster, whose data may be on {}; start those members, use \

@@ -205,10 +205,14 @@ impl Joiner {
                 ..Member::voter(member.id, &member.address)
             });
         }
-        if !missing.is_empty() {
-            return Err(JoinError::MissingMembers(missing));
-        }
         let is_restored = matches!(self.data, Data::Restored(_));
+        if !missing.is_empty() {
+            return Err(if is_restored {
+                JoinError::IncompleteRestore(missing)
+            } else {
+                JoinError::MissingMembers(missing)
+            });
+        }
         Ok(Membership {
             cluster: if is_restored { self.cluster() } else { 0 },
             token_hash: self.bootstrap.token_hash.unwrap_or(0),

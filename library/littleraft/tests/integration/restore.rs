@@ -40,7 +40,7 @@ fn p59_restored_state_reaches_initial_and_new_members() {
     assert_eq!(clusters, [clusters[0]; 3]);
 
     let [first, second] = [1, 2].map(|id| start(&hosts, id));
-    await_joining(&first, &JoinError::MissingMembers(vec![3.into()]));
+    await_joining(&first, &JoinError::IncompleteRestore(vec![3.into()]));
     let replicas = [first, second, start(&hosts, 3)];
     assert_eq!(outcome(replicas[0].propose(1)), Ok(RESTORED + 1));
     assert_eq!(replicas.each_ref().map(total), [RESTORED + 1; 3]);
