@@ -11,7 +11,7 @@ use littleraft::config::Timing;
 use littleraft::error::{
     MembersError, ProposeError, ReadError, StopReason, TransferError, Unavailable,
 };
-use littleraft::membership::{MemberChange, Membership, ReplicaId};
+use littleraft::membership::{Member, MemberChange, Membership, ReplicaId, Role};
 use littleraft::raw::RawStateMachine;
 use littleraft::request::ProposeOptions;
 use littleraft::status::{State, Status as ReplicaStatus};
@@ -47,6 +47,9 @@ const QUERY_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The total timeout for those retries.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The interval at which a starting member checks whether its promotion is committed.
+const PROMOTION_INTERVAL: Duration = Duration::from_millis(20);
+
 /// The API's handle to the replica.
 #[derive(Clone)]
 pub struct Node {
@@ -54,6 +57,7 @@ pub struct Node {
     replica: Replica<Store>,
     max_request_bytes: usize,
     metrics: Arc<Metrics>,
+    started_as_voter: bool,
     has_caught_up: Arc<AtomicBool>,
     barrier: ReadBarrier,
 }
@@ -62,11 +66,13 @@ impl Node {
     /// Creates a node that proposes commands of up to `max_request_bytes` bytes to `replica` and
     /// records metrics for them.
     pub fn new(replica: Replica<Store>, max_request_bytes: usize, metrics: Arc<Metrics>) -> Self {
+        let status = replica.status();
         Self {
-            cluster_id: replica.status().cluster_id,
+            cluster_id: status.cluster_id,
             replica,
             max_request_bytes,
             metrics,
+            started_as_voter: has_applied_promotion(&status),
             has_caught_up: Arc::default(),
             barrier: ReadBarrier::default(),
         }
@@ -226,15 +232,41 @@ impl Node {
     /// replica started. Until then, the local state may be older than the state that clients
     /// observed before the restart.
     ///
+    /// A new or rejoining member also waits for its promotion to voter, because operators take down
+    /// the next member as soon as this one serves requests.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`barrier`](Self::barrier), and also if the promotion times out.
+    pub async fn catch_up(&self) -> Result<(), Status> {
+        if self.has_caught_up() {
+            return Ok(());
+        }
+        self.barrier().await?;
+        let deadline = Instant::now() + self.change_timeout();
+        while awaits_promotion(&self.status()) {
+            if Instant::now() > deadline {
+                // Only this error guarantees to clients that their write was not proposed.
+                return Err(no_leader());
+            }
+            tokio::time::sleep(PROMOTION_INTERVAL).await;
+        }
+        self.has_caught_up.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Waits until the store has the cluster's auth state. Authentication is disabled in an empty
+    /// store, so a new or rejoining member must not rely on its store too early. A restarted voter
+    /// does not wait, so that it can be inspected without a quorum.
+    ///
     /// # Errors
     ///
     /// Fails like [`barrier`](Self::barrier).
-    pub async fn catch_up(&self) -> Result<(), Status> {
-        if !self.has_caught_up() {
-            self.barrier().await?;
-            self.has_caught_up.store(true, Ordering::Relaxed);
+    pub async fn wait_for_auth_state(&self) -> Result<(), Status> {
+        if self.started_as_voter || self.has_caught_up() || has_applied_promotion(&self.status()) {
+            return Ok(());
         }
-        Ok(())
+        self.barrier().await
     }
 
     /// Returns whether [`catch_up`](Self::catch_up) has succeeded since startup.
@@ -366,6 +398,22 @@ impl Node {
     pub fn begin_stop(&self) {
         drop(self.replica.stop());
     }
+}
+
+/// Returns whether a member is a learner that will not be promoted automatically.
+pub fn is_permanent_learner(member: &Member) -> bool {
+    member.role == Some(Role::Learner) && !member.promote_when_caught_up
+}
+
+/// Returns whether this member is meant to vote, but does not vote yet.
+pub fn awaits_promotion(status: &ReplicaStatus) -> bool {
+    let own = status.members.iter().find(|member| member.id == status.id);
+    !status.is_voter && !own.is_some_and(is_permanent_learner)
+}
+
+/// Returns `true` if the store is certain to be at least as new as this member's promotion.
+fn has_applied_promotion(status: &ReplicaStatus) -> bool {
+    status.is_voter && status.applied >= status.committed
 }
 
 /// Returns whether a command stores no values and may free space.

@@ -19,13 +19,16 @@ impl Api {
     /// Returns an error if there is no leader or the caller is not authorized to use the method.
     pub(super) async fn authorize(&self, request: &Parts) -> Result<Caller, Status> {
         self.update_login(request);
-        if !is_health_method(request.uri.path()) {
-            if requires_leader(&request.headers) && self.endings.is_leaderless() {
+        match request.uri.path() {
+            // Methods that report this member's health must work while the cluster is unavailable.
+            path if path.starts_with("/grpc.health.v1.Health/") => {}
+            "/etcdserverpb.Maintenance/Status" => self.node.wait_for_auth_state().await?,
+            _ if requires_leader(&request.headers) && self.endings.is_leaderless() => {
                 return Err(no_leader());
             }
-            self.node.catch_up().await?;
-            self.update_login(request);
+            _ => self.node.catch_up().await?,
         }
+        self.update_login(request);
         let caller = self.identify(request)?;
         if !manages_cluster(request.uri.path()) {
             return Ok(caller);
@@ -35,10 +38,4 @@ impl Api {
         self.node.barrier().await?;
         self.identify(request)
     }
-}
-
-/// Returns whether `path` is a gRPC method that reports this member's health. Such methods must
-/// work even when the cluster is unavailable.
-fn is_health_method(path: &str) -> bool {
-    path == "/etcdserverpb.Maintenance/Status" || path.starts_with("/grpc.health.v1.Health/")
 }

@@ -14,6 +14,7 @@ use super::Api;
 use super::members::PeerUrl;
 use crate::command::MemberAttributes;
 use crate::command::command::Kind;
+use crate::node::is_permanent_learner;
 use crate::{config, status};
 
 #[tonic::async_trait]
@@ -227,9 +228,4 @@ fn reject_used(
     } else {
         Ok(())
     }
-}
-
-/// Returns whether a member is a learner that will not be promoted automatically.
-fn is_permanent_learner(member: &ClusterMember) -> bool {
-    member.role == Some(Role::Learner) && !member.promote_when_caught_up
 }

@@ -23,6 +23,7 @@ use tonic::Status;
 
 use super::witness::Witness;
 use super::{Api, http::json_page};
+use crate::node::awaits_promotion;
 use crate::status;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -124,16 +125,19 @@ async fn run(api: &Api, checks: &[Check], uri: &Uri) -> Response {
     }
 }
 
-/// Returns the health endpoints of a witness. A witness is healthy if it is in contact with a
-/// leader.
+/// Returns the health endpoints of a witness. A witness is healthy if it is a voter and in
+/// contact with a leader.
 pub fn witness_pages() -> Router<Arc<Witness>> {
     let health = |State(witness): State<Arc<Witness>>, uri: Uri| async move {
-        let is_well = has_query_pair(&uri, LOCALLY) || witness.status().leader.is_some();
-        let reason = waiting_repair(&witness.status());
-        health_page(if is_well {
-            ""
+        let status = witness.status();
+        health_page(&if has_query_pair(&uri, LOCALLY) {
+            String::new()
+        } else if status.leader.is_none() {
+            waiting_repair(&status).unwrap_or_else(|| NO_LEADER.to_owned())
+        } else if awaits_promotion(&status) {
+            LEARNER.to_owned()
         } else {
-            reason.as_deref().unwrap_or(NO_LEADER)
+            String::new()
         })
     };
     let ready = |State(witness): State<Arc<Witness>>| async move {
@@ -174,9 +178,12 @@ async fn health(State(api): State<Arc<Api>>, uri: Uri) -> Response {
         String::new()
     } else if api.node.status().leader.is_none() {
         waiting_repair(&api.node.status()).unwrap_or_else(|| NO_LEADER.to_owned())
+    } else if let Some(failure) = read_failure(&api).await {
+        format!("RANGE ERROR:{failure}")
+    } else if !api.node.has_caught_up() && awaits_promotion(&api.node.status()) {
+        LEARNER.to_owned()
     } else {
-        let failure = read_failure(&api).await;
-        failure.map_or_else(String::new, |text| format!("RANGE ERROR:{text}"))
+        String::new()
     };
     health_page(&reason)
 }
@@ -195,7 +202,7 @@ async fn read_failure(api: &Api) -> Option<String> {
 }
 
 /// Builds the `/health` response. An empty `reason` means healthy.
-pub(crate) fn health_page(reason: &str) -> Response {
+pub(super) fn health_page(reason: &str) -> Response {
     let healthy = reason.is_empty();
     let code = if healthy {
         StatusCode::OK

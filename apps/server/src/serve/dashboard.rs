@@ -150,13 +150,14 @@ async fn require_user(State(members): State<Members>, request: Request, next: Ne
     }
 }
 
-/// Authenticates the request, returning `None` on failure. Authentication uses only local state, so
-/// that the dashboard works without a quorum.
+/// Authenticates the request, returning `None` on failure. A voter uses only local state, so that
+/// its dashboard works without a quorum.
 async fn user(
     api: &Api,
     connection: &connections::Connection,
     headers: &HeaderMap,
 ) -> Result<Option<User>, Status> {
+    api.node.wait_for_auth_state().await?;
     let auth = api.reader.auth();
     let auth_version = AuthVersion::of(&auth);
     if !auth.enabled {

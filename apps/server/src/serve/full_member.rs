@@ -19,7 +19,7 @@ use super::{
     Monitoring, ServeError, api, archive, joining, open_ports_early, replica_builder, serve_api,
     tokens,
 };
-use crate::api::repairing;
+use crate::api::unavailable;
 use crate::config::Config;
 use crate::data_dir::{self, store_file};
 use crate::node::until;
@@ -92,7 +92,7 @@ pub(super) fn serve(
         }
         drop(opened);
         let for_status = replica.clone();
-        early.serve_during_repair(repairing::router(move || for_status.status()));
+        early.serve_during_repair(unavailable::repairing(move || for_status.status()));
         if !runtime.block_on(is_repaired(&replica, stopping.clone())) {
             break None;
         }

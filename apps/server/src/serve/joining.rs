@@ -18,6 +18,7 @@ use littleraft::raw::RawStateMachine;
 use littleraft::{Builder, Replica};
 use tokio::sync::watch;
 
+use super::request_timeout;
 use super::startup::StartupGuard;
 use crate::config::{
     Config, DEFAULT_TOKEN, InitialMember, is_same_endpoint, next_replica_id, replica_id,
@@ -58,7 +59,7 @@ pub(super) fn configure<M: RawStateMachine>(
 }
 
 /// Waits until the replica has started. Stops it and returns `false` if a shutdown signal arrives
-/// first.
+/// first. Clients wait no longer than they would for a leader.
 ///
 /// # Errors
 ///
@@ -69,11 +70,17 @@ pub(super) async fn wait<M: RawStateMachine>(
     early: &StartupGuard,
     mut stopping: watch::Receiver<bool>,
 ) -> Result<bool, StartError> {
+    let reject_clients = async {
+        tokio::time::sleep(request_timeout(config)).await;
+        early.reject_clients();
+        std::future::pending().await
+    };
     let outcome = tokio::select! {
         biased;
         started = replica.started() => return started.map(|()| true),
         _ = stopping.wait_for(|stop| *stop) => Ok(false),
         error = report_until_rejected(config, replica, early) => Err(error),
+        never = reject_clients => never,
     };
     replica.stop().await.map_err(StartError::Stopped)?;
     outcome
@@ -112,17 +119,15 @@ async fn report_until_rejected<M: RawStateMachine>(
 fn hint(config: &Config, error: &JoinError) -> Option<String> {
     let Config { name, peer_url, .. } = config;
     match error {
-        JoinError::MissingMembers(missing) => {
-            let members = config.initial_members.iter();
-            let members = members.filter(|member| missing.contains(&member.id));
-            let entry = |member: &InitialMember| format!("{}={}", member.name, member.peer_url);
-            let entries = Vec::from_iter(members.map(entry));
-            // A restored member may have been started without `--initial-cluster`.
-            (entries.len() == missing.len()).then(|| {
-                let entries = entries.join(",");
-                format!("a new cluster needs all initial members; waiting for {entries}")
-            })
-        }
+        JoinError::MissingMembers(missing) => Some(format!(
+            "a new cluster needs all initial members; waiting for {}",
+            entries(config, missing)?
+        )),
+        JoinError::IncompleteRestore(missing) => Some(format!(
+            "a restored cluster needs all initial members; waiting for {}; if a host is lost, \
+             restore again into an empty --data-dir, with an --initial-cluster that omits it",
+            entries(config, missing)?
+        )),
         JoinError::Rejected { reason, .. } => match reason {
             JoinRejection::NotListed | JoinRejection::OtherAddress(_) => Some(format!(
                 "the cluster does not list this member; if it is new, run `little-raft member add \
@@ -138,6 +143,16 @@ fn hint(config: &Config, error: &JoinError) -> Option<String> {
         },
         _ => None,
     }
+}
+
+/// Returns the entries of `--initial-cluster` for `ids`, or `None` if one is not listed, because a
+/// restored member may be started without that flag.
+fn entries(config: &Config, ids: &[ReplicaId]) -> Option<String> {
+    let members = config.initial_members.iter();
+    let members = members.filter(|member| ids.contains(&member.id));
+    let entry = |member: &InitialMember| format!("{}={}", member.name, member.peer_url);
+    let entries = Vec::from_iter(members.map(entry));
+    (entries.len() == ids.len()).then(|| entries.join(","))
 }
 
 /// Returns the configuration with which an empty member starts again after a rejection, if any.

@@ -4,15 +4,16 @@
 //! endpoints report why the member is not ready.
 //!
 //! gRPC connections and gateway requests are left pending until startup completes, so that their
-//! clients wait or use other members. While a repair waits for the other members, the server
-//! rejects all requests with the reason instead.
+//! clients wait or use other members. If the member cannot enter its cluster within the request
+//! timeout, gateway requests fail and gRPC connections are closed. A gRPC error would be worse,
+//! because clients send a share of their requests to every endpoint that accepts a connection.
+//!
+//! While a repair waits for the other members, the server rejects all requests with the reason.
 
 use std::cell::Cell;
 use std::time::Duration;
 
 use axum::Router;
-use axum::http::{StatusCode, Uri, header};
-use axum::response::IntoResponse;
 use sd_notify::NotifyState;
 use tokio::sync::mpsc::channel;
 use tokio::sync::watch;
@@ -22,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::codegen::tokio_stream::StreamExt;
 
 use super::notify;
-use crate::api::health_page;
+use crate::api::unavailable;
 use crate::port::connections::{Client, Clients};
 use crate::port::handler::Handler;
 use crate::port::http::serve_client;
@@ -37,6 +38,8 @@ pub(crate) struct StartupGuard {
     repairing: watch::Sender<Option<Router>>,
     /// Why the member is not serving yet.
     reason: watch::Sender<String>,
+    /// Canceled once clients no longer wait for the end of the phase.
+    overdue: CancellationToken,
     ended: CancellationToken,
     has_waited: Cell<bool>,
     news: AbortHandle,
@@ -60,6 +63,7 @@ impl StartupGuard {
         Self {
             repairing: watch::Sender::new(None),
             reason: watch::Sender::new("loading the store".into()),
+            overdue: CancellationToken::new(),
             ended: CancellationToken::new(),
             has_waited: Cell::new(false),
             news: news.abort_handle(),
@@ -74,6 +78,11 @@ impl StartupGuard {
         self.reason.send_replace(reason);
     }
 
+    /// Rejects the clients that are waiting, and all further ones until the phase ends.
+    pub fn reject_clients(&self) {
+        self.overdue.cancel();
+    }
+
     /// Serves all clients with `router` until the phase ends, and notifies systemd.
     pub fn serve_during_repair(&self, router: Router) {
         self.repairing.send_replace(Some(router));
@@ -84,8 +93,14 @@ impl StartupGuard {
     /// held until startup completes.
     pub fn answer(&self, mut clients: Clients) -> Clients {
         let (waiting, served) = channel(1);
-        let pages = pages(self.reason.subscribe());
-        let phase = (pages, self.repairing.subscribe(), self.ended.clone());
+        let reason = self.reason.subscribe();
+        let reason = move || format!("the server is starting: {}", *reason.borrow());
+        let phase = Phase {
+            pages: unavailable::router(reason),
+            repairing: self.repairing.subscribe(),
+            overdue: self.overdue.clone(),
+            ended: self.ended.clone(),
+        };
         tokio::spawn(async move {
             loop {
                 let client = tokio::select! {
@@ -93,9 +108,9 @@ impl StartupGuard {
                     () = waiting.closed() => return,
                 };
                 let Some(client) = client else { return };
-                let (waiting, (pages, repairing, ended)) = (waiting.clone(), phase.clone());
+                let (waiting, phase) = (waiting.clone(), phase.clone());
                 tokio::spawn(async move {
-                    if let Some(client) = answer_early(client, pages, repairing, ended).await {
+                    if let Some(client) = answer_early(client, phase).await {
                         // Sending fails only if the server has stopped in the meantime.
                         let _ = waiting.send(client).await;
                     }
@@ -113,21 +128,33 @@ impl Drop for StartupGuard {
     }
 }
 
-/// Serves any client during a repair, and `pages` to an HTTP/1 client during the rest of startup.
-/// For a gRPC or gateway client, waits until startup completes and then returns the client.
-async fn answer_early(
-    client: Client,
+/// The state of the startup phase, as a connection observes it.
+#[derive(Clone)]
+struct Phase {
     pages: Router,
-    mut repairing: watch::Receiver<Option<Router>>,
+    repairing: watch::Receiver<Option<Router>>,
+    overdue: CancellationToken,
     ended: CancellationToken,
-) -> Option<Client> {
-    let repair_router = async { repairing.wait_for(Option::is_some).await.ok()?.clone() };
-    let requests_page = async { client.is_http1().await && !client.is_post().await };
+}
+
+/// Serves any client during a repair, and `pages` to an HTTP/1 client during the rest of startup.
+/// Returns a gRPC or gateway client once startup completes, or rejects it if startup is overdue.
+async fn answer_early(client: Client, mut phase: Phase) -> Option<Client> {
+    let ended = phase.ended;
+    let repairing = phase.repairing.wait_for(Option::is_some);
+    let repair_router = async { repairing.await.ok()?.clone() };
+    let startup_router = async {
+        let is_http1 = client.is_http1().await;
+        if !is_http1 || client.is_post().await {
+            phase.overdue.cancelled().await;
+        }
+        is_http1.then_some(phase.pages)
+    };
     let router = tokio::select! {
         biased;
         () = ended.cancelled() => None,
         Some(router) = repair_router => Some(router),
-        true = requests_page => Some(pages),
+        router = startup_router => Some(router?),
         () = client.connection.login.closed() => return None,
     };
     let Some(router) = router else {
@@ -140,20 +167,6 @@ async fn answer_early(
     };
     serve_client(client, Handler::from_service(router), None, stop).await;
     None
-}
-
-/// Returns the startup router. Every response closes the connection, so that the next request can
-/// reach the fully started server.
-fn pages(reason: watch::Receiver<String>) -> Router {
-    Router::new().fallback(move |uri: Uri| async move {
-        let reason = format!("the server is starting: {}", *reason.borrow());
-        let page = match uri.path() {
-            "/livez" => "ok\n".into_response(),
-            "/health" => health_page(&reason),
-            _ => (StatusCode::SERVICE_UNAVAILABLE, reason + "\n").into_response(),
-        };
-        ([(header::CONNECTION, "close")], page)
-    })
 }
 
 #[cfg(test)]

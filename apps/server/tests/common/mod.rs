@@ -73,7 +73,8 @@ pub fn http(address: &str, path: &str) -> String {
     try_http(address, path).expect("server should respond")
 }
 
-fn try_http(address: &str, path: &str) -> std::io::Result<String> {
+/// Like [`http`], but returns an error if the server does not respond.
+pub fn try_http(address: &str, path: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     write!(

@@ -5,13 +5,24 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant};
 
-use littleraft_api::etcdserverpb::PutRequest;
+use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
+use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
+use littleraft_api::health::HealthCheckRequest;
+use littleraft_api::health::health_check_response::ServingStatus;
+use littleraft_api::health::health_client::HealthClient;
 
+use crate::accounts::Accounts;
 use crate::bound::block_on;
 use crate::cluster::leader;
-use crate::common::{Server, TIMEOUT, TestDir, disable_elections, free_url, http};
+use crate::common::{
+    Server, TIMEOUT, TestDir, disable_elections, free_port, free_url, http, try_http,
+    when_available,
+};
 use crate::ctl::{ctl, members, soon, text, until};
+use crate::transcript::CHEAP_PASSWORDS;
 
 /// Rejoining needs a stable leader, which a shorter timeout prevents on a busy host.
 const TIMING: [&str; 3] = ["--heartbeat-interval=50", "--election-timeout", "400"];
@@ -141,27 +152,37 @@ fn grown() -> Vec<Server> {
     seeded(servers)
 }
 
-/// Returns a cluster that was restored from a backup.
-fn restored() -> Vec<Server> {
-    let mut three = three();
-    let dir = TestDir::new();
+/// Saves a backup of a cluster in `dir`, and then destroys the cluster. Returns the backup's path.
+fn back_up_and_destroy(servers: &mut [Server], dir: &TestDir) -> String {
     let backup = dir.0.join("backup").display().to_string();
-    soon(&three[0].client_url, &["snapshot", "save", &backup]);
-    for server in &mut three {
+    soon(&servers[0].client_url, &["snapshot", "save", &backup]);
+    for server in servers {
         detach_volume(server);
     }
+    backup
+}
+
+/// Restores a backup into an empty volume, and restarts the server.
+fn restore(server: &mut Server, backup: &str) {
+    let flags = [
+        "--name",
+        "--data-dir",
+        "--initial-cluster",
+        "--initial-advertise-peer-urls",
+    ];
+    let flags = flags.map(|flag| format!("{flag}={}", server.flag(flag)));
+    let flags = flags.each_ref().map(String::as_str);
+    let output = ctl(&[&["snapshot", "restore", backup][..], &flags].concat());
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    server.restart();
+}
+
+/// Returns a cluster that was restored from a backup.
+fn restored() -> Vec<Server> {
+    let (mut three, dir) = (three(), TestDir::new());
+    let backup = back_up_and_destroy(&mut three, &dir);
     for server in &mut three {
-        let flags = [
-            "--name",
-            "--data-dir",
-            "--initial-cluster",
-            "--initial-advertise-peer-urls",
-        ];
-        let flags = flags.map(|flag| format!("{flag}={}", server.flag(flag)));
-        let flags = flags.each_ref().map(String::as_str);
-        let output = ctl(&[&["snapshot", "restore", &backup][..], &flags].concat());
-        assert!(output.status.success(), "{}", text(&output.stderr));
-        server.restart();
+        restore(server, &backup);
     }
     seeded(three)
 }
@@ -424,6 +445,22 @@ fn single_member_that_lost_its_log_is_restored_from_its_store() {
     await_voters(&second, 2);
 }
 
+fn send_gateway_put(server: &Server) -> TcpStream {
+    let mut gateway = TcpStream::connect(server.address()).expect("port should be open");
+    let (body, head) = (r#"{"key":"YQ=="}"#, "Host: x\r\nConnection: close");
+    let head = format!("{head}\r\nContent-Length: {}", body.len());
+    let request = format!("POST /v3/kv/put HTTP/1.1\r\n{head}\r\n\r\n{body}");
+    gateway.write_all(request.as_bytes()).unwrap();
+    gateway
+}
+
+fn read_response(mut gateway: TcpStream) -> String {
+    let mut response = String::new();
+    gateway.set_read_timeout(Some(TIMEOUT)).unwrap();
+    gateway.read_to_string(&mut response).unwrap();
+    response
+}
+
 #[test]
 fn requests_on_a_rejoining_member_wait() {
     let mut three = three();
@@ -441,11 +478,7 @@ fn requests_on_a_rejoining_member_wait() {
     restart_until_logged(&mut three[wiped], WAITING);
 
     let wiped = &three[wiped];
-    let mut gateway = TcpStream::connect(wiped.address()).expect("port should be open");
-    let (body, head) = (r#"{"key":"YQ=="}"#, "Host: x\r\nConnection: close");
-    let head = format!("{head}\r\nContent-Length: {}", body.len());
-    let request = format!("POST /v3/kv/put HTTP/1.1\r\n{head}\r\n\r\n{body}");
-    gateway.write_all(request.as_bytes()).unwrap();
+    let gateway = send_gateway_put(wiped);
     block_on(async {
         let mut client = wiped.kv().await;
         let request = PutRequest {
@@ -458,10 +491,158 @@ fn requests_on_a_rejoining_member_wait() {
         three[paused].resume();
         put.await.unwrap().expect("write should wait and succeed");
     });
-    let mut response = String::new();
-    gateway.set_read_timeout(Some(TIMEOUT)).unwrap();
-    gateway.read_to_string(&mut response).unwrap();
+    let response = read_response(gateway);
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+}
+
+#[test]
+fn requests_on_a_member_that_cannot_join_fail() {
+    let server = Server::joining_with("alone", &free_url(), &free_url(), &TIMING);
+    until("the member to wait", || server.logged().contains(WAITING));
+    let gateway = send_gateway_put(&server);
+    let put = block_on(async {
+        let put = async { server.kv().await.put(PutRequest::default()).await };
+        tokio::time::timeout(TIMEOUT, put).await
+    });
+    put.expect("request should not hang").unwrap_err();
+    let response = read_response(gateway);
+    assert!(response.starts_with("HTTP/1.1 503"), "{response}");
+    assert!(response.contains("no member has replied"), "{response}");
+    assert!(is_ok(server.address(), "/livez"));
+}
+
+#[test]
+fn restore_that_waits_for_a_lost_host_names_the_remedy() {
+    let (mut three, dir) = (three(), TestDir::new());
+    let backup = back_up_and_destroy(&mut three, &dir);
+    let two = &mut three[..2];
+    for server in &mut *two {
+        restore(server, &backup);
+    }
+    let remedy = "restore again into an empty --data-dir, with an --initial-cluster that omits it";
+    let members = format!("m0={},m1={}", peer_url(&two[0]), peer_url(&two[1]));
+    for server in &mut *two {
+        until("the remedy", || {
+            try_http(server.address(), "/health").is_ok_and(|page| page.contains(remedy))
+        });
+    }
+    for server in &mut *two {
+        server.kill();
+        fs::remove_dir_all(data(server)).expect("directory should exist");
+        server.set_flag("--initial-cluster", &members);
+        restore(server, &backup);
+    }
+    assert_has(&two[0], "key");
+}
+
+fn is_ok(address: &str, path: &str) -> bool {
+    try_http(address, path).is_ok_and(|page| page.starts_with("HTTP/1.1 200"))
+}
+
+/// Like [`until`], but with almost no backoff, to observe a state that lasts only briefly.
+fn poll(what: &str, mut holds: impl FnMut() -> bool) {
+    let started_at = Instant::now();
+    while !holds() {
+        assert!(
+            started_at.elapsed() < TIMEOUT,
+            "timed out waiting for {what}"
+        );
+        thread::sleep(Duration::from_millis(1));
+    }
+}
+
+#[test]
+fn rejoining_member_is_not_healthy_before_it_votes() {
+    let mut three = seeded(Server::three());
+    let follower = (block_on(leader(&three)) + 1) % 3;
+    // The leader promotes members at its heartbeats, so rare ones delay the promotion.
+    let (heartbeat, election) = (Duration::from_secs(2), Duration::from_secs(20));
+    let set_timing = || async { three[0].client().set_timing(heartbeat, election).await };
+    block_on(when_available(set_timing)).expect("timing should be set");
+    detach_volume(&mut three[follower]);
+    three[follower].restart();
+    let server = &three[follower];
+    let is_healthy = || is_ok(server.address(), "/health");
+    let is_serving = || {
+        let check = block_on(async {
+            let mut client = HealthClient::new(server.channel().await);
+            client.check(HealthCheckRequest::default()).await
+        });
+        check.is_ok_and(|response| response.get_ref().status() == ServingStatus::Serving)
+    };
+    // This is the request of `endpoint health`.
+    let request = RangeRequest {
+        key: "health".into(),
+        ..RangeRequest::default()
+    };
+    let can_read = || block_on(async { server.kv().await.range(request.clone()).await.is_ok() });
+    let check = |what: &str, passes: &dyn Fn() -> bool| {
+        poll(what, passes);
+        assert!(is_ok(server.address(), "/readyz/non_learner"), "{what}");
+    };
+    thread::scope(|scope| {
+        scope.spawn(|| check("/health", &is_healthy));
+        scope.spawn(|| check("gRPC health", &is_serving));
+        scope.spawn(|| check("a read", &can_read));
+    });
+}
+
+#[test]
+fn permanent_learner_is_healthy_but_not_ready() {
+    let (first, url) = (Server::ours(), free_url());
+    let add = ["member", "add", "second", "--learner", "--peer-urls", &url];
+    soon(&first.client_url, &add);
+    let learner = Server::joining("second", &url, &first.flag("--initial-cluster"), &[]);
+    until("/health", || is_ok(learner.address(), "/health"));
+    soon(&learner.client_url, &["endpoint", "health"]);
+    assert!(!learner.is_ready());
+}
+
+#[test]
+fn rejoining_member_requires_authentication_for_dashboard_and_status() {
+    let mut three = seeded(Server::three_with(&CHEAP_PASSWORDS));
+    let follower = (block_on(leader(&three)) + 1) % 3;
+    // These values delay the transfer of the auth state.
+    let large = PutRequest {
+        key: "large".into(),
+        value: vec![b'x'; 1 << 20].into(),
+        ..PutRequest::default()
+    };
+    for _ in 0..8 {
+        let put = || async { three[0].kv().await.put(large.clone()).await };
+        block_on(when_available(put)).expect("put should succeed");
+    }
+    Accounts::at(&three[0].client_url).enable_with_root();
+    let dashboard = format!("127.0.0.1:{}", free_port());
+    detach_volume(&mut three[follower]);
+    three[follower].set_flag("--listen-dashboard-urls", &format!("http://{dashboard}"));
+    three[follower].restart();
+    let server = &three[follower];
+    let dashboard_rejects = || {
+        let page = try_http(&dashboard, "/about").unwrap_or_default();
+        assert!(!page.starts_with("HTTP/1.1 200"), "{page}");
+        page.starts_with("HTTP/1.1 401")
+    };
+    let status_rejects = || {
+        let status = block_on(async {
+            let mut client = MaintenanceClient::new(server.channel().await);
+            client.status(StatusRequest {}).await
+        });
+        status.unwrap_err().message().contains("user name is empty")
+    };
+    thread::scope(|scope| {
+        scope.spawn(|| poll("the dashboard", dashboard_rejects));
+        scope.spawn(|| poll("the status", status_rejects));
+    });
+}
+
+#[test]
+fn restarted_voter_reports_its_status_without_a_quorum() {
+    let mut three = three();
+    three[0].stop();
+    three[1..].iter_mut().for_each(Server::kill);
+    three[0].restart();
+    assert!(soon(&three[0].client_url, &["status"]).contains("no leader"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The API of a member that has closed its store for a repair.
+//! The API of a member that is starting, or has closed its store for a repair.
 
 use axum::Router;
 use axum::extract::Request;
@@ -14,17 +14,21 @@ use crate::port::http::is_grpc;
 
 /// Returns a router that reports the member as alive but unhealthy, and rejects all other requests
 /// as unavailable, so that clients fail over.
-pub fn router(status: impl Fn() -> ReplicaStatus + Clone + Send + Sync + 'static) -> Router {
+pub fn router(reason: impl Fn() -> String + Clone + Send + Sync + 'static) -> Router {
     Router::new().fallback(move |request: Request| async move {
-        let reason = waiting_repair(&status());
-        let mut response = respond(&request, reason.as_deref().unwrap_or("repair in progress"));
-        // Close the connection, so that the next request can reach the repaired server.
+        let mut response = respond(&request, &reason());
+        // Close the connection, so that the next request can reach the full API.
         if request.version() < Version::HTTP_2 {
             let close = HeaderValue::from_static("close");
             response.headers_mut().insert(header::CONNECTION, close);
         }
         response
     })
+}
+
+/// Returns the [`router`] that reports the state of a repair.
+pub fn repairing(status: impl Fn() -> ReplicaStatus + Clone + Send + Sync + 'static) -> Router {
+    router(move || waiting_repair(&status()).unwrap_or_else(|| "repair in progress".into()))
 }
 
 fn respond(request: &Request, reason: &str) -> Response {
