@@ -15,7 +15,9 @@
 //!
 //! [`Admin`] lists the routes. The binary `littleraft-admin` is their client, and the module `cli`
 //! adds its subcommands to your own binary. [`shutdown_signal`] begins a graceful shutdown.
-//! The guide [Operate a service](littleraft::guide::administration) shows how to use all of them.
+//! The guide [Operate a service] shows how to use all of them.
+//!
+//! [Operate a service]: https://docs.rs/littleraft/latest/littleraft/guide/administration/
 //!
 //! # Features
 //!

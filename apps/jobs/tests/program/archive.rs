@@ -1,7 +1,6 @@
 //! Tests point-in-time recovery of the queue, including the parts that all apps share.
 
 use std::io::{BufRead, BufReader, Write, read_to_string};
-use std::net::TcpStream;
 use std::sync::mpsc;
 use std::{fs, thread};
 

@@ -1,7 +1,7 @@
 //! Tests the client port.
 
 use std::io::{Read, Write};
-use std::net::{Shutdown, TcpStream};
+use std::net::Shutdown;
 
 use crate::common::program::Program;
 
