@@ -1,7 +1,7 @@
 //! Runs every scenario in `scenarios/` and compares its transcript with the expected one.
 //!
 //! The crate in `testing/scenario` defines the format, the commands and the safety properties that
-//! are checked throughout. A `pNN_` prefix refers to a row of `testing/pitfalls.md`.
+//! are checked throughout.
 //!
 //! `UPDATE_SCENARIOS=1 cargo test -p littleraft-core --test scenarios` rewrites the expected
 //! transcripts. `SCENARIO=text` runs only the scenarios whose name contains `text`.

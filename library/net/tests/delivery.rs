@@ -237,12 +237,12 @@ fn blocked_connect_times_out_and_is_interrupted_by_stop() {
 }
 
 #[test]
-fn p53_snapshot_does_not_delay_messages() {
+fn snapshot_does_not_delay_messages() {
     urgent_overtakes(|number, data| piece(1, 2, number, data));
 }
 
 #[test]
-fn p53_entries_do_not_delay_messages() {
+fn entries_do_not_delay_messages() {
     urgent_overtakes(|number, data| append(1, 2, number, data));
 }
 

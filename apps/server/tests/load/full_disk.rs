@@ -15,7 +15,7 @@ use crate::three::TestCluster;
 use crate::three::replicas::COUNT;
 
 #[test]
-fn p60_leader_with_full_disk_transfers_leadership_and_recovers() {
+fn leader_with_full_disk_transfers_leadership_and_recovers() {
     block_on(async {
         let mut three = TestCluster::described(&[]);
         let disks: Vec<Disk> = (0..COUNT)
@@ -62,7 +62,7 @@ fn p60_leader_with_full_disk_transfers_leadership_and_recovers() {
 }
 
 #[test]
-fn p60_writes_are_rejected_until_full_disks_have_space() {
+fn writes_are_rejected_until_full_disks_have_space() {
     block_on(async {
         let mut three = TestCluster::described(&[]);
         let disks: Vec<Disk> = (0..COUNT)

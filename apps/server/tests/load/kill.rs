@@ -59,7 +59,7 @@ fn twenty_kills_lose_no_writes() {
 }
 
 #[test]
-fn p57_paused_leader_is_replaced_and_becomes_follower() {
+fn paused_leader_is_replaced_and_becomes_follower() {
     block_on(async {
         let mut three = TestCluster::start(&[]).await;
         let writer = three.write(LANES);
@@ -140,7 +140,7 @@ async fn write_elsewhere(three: &mut TestCluster, paused: usize) -> String {
 
 /// Writes are blocked during a leadership transfer, so a failed transfer must not be retried.
 #[test]
-fn p10_transfer_to_dead_member_is_tried_once() {
+fn transfer_to_dead_member_is_tried_once() {
     block_on(async {
         let mut three = TestCluster::start(&["--election-timeout=1000"]).await;
         let leader = three.all_follow().await;

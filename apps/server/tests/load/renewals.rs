@@ -29,7 +29,7 @@ async fn keep_alive(lease: &mut LeaseClient<Channel>) {
 /// Lease renewals must not be written to the log. If they were, a client with many leases could not
 /// renew them in time, and an idle cluster would write to disk continuously.
 #[test]
-fn p76_lease_renewals_write_no_log_entries() {
+fn lease_renewals_write_no_log_entries() {
     block_on(async {
         let mut three = TestCluster::start(&[]).await;
         let leader = three.all_follow().await;

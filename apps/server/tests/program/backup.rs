@@ -71,7 +71,7 @@ fn gets(endpoint: &str, key: &str, revision: i64) -> (Option<i32>, String, Strin
 }
 
 #[test]
-fn p59_restored_cluster_starts_from_backup_and_rejects_old_members() {
+fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     let mut three = Server::three_with_elections(&[]);
     let urls: Vec<String> = three
         .iter()
@@ -223,7 +223,7 @@ fn saved() -> (Server, TestDir, String) {
 /// The server must reject a data directory left by an interrupted restore, and retrying the restore
 /// must succeed.
 #[test]
-fn p59_interrupted_restore_can_be_retried() {
+fn interrupted_restore_can_be_retried() {
     let (mut one, _folder, file) = saved();
     let dir = one.flag("--data-dir");
     remove_data(&one);

@@ -86,7 +86,7 @@ fn now() -> f64 {
 }
 
 #[test]
-fn p24_write_is_synced_on_majority_before_acknowledgment() {
+fn write_is_synced_on_majority_before_acknowledgment() {
     let mut servers = Server::three();
     for server in &servers {
         soon(&server.client_url, &["get", "key"]);

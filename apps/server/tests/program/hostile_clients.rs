@@ -48,7 +48,7 @@ async fn with_users(server: &Server) -> Channel {
 }
 
 #[test]
-fn p82_wrong_passwords_use_few_threads_and_do_not_block_logins() {
+fn wrong_passwords_use_few_threads_and_do_not_block_logins() {
     let server = Server::ours_with_long_timeout(&[]);
     block_on(async {
         with_users(&server).await;
@@ -224,7 +224,7 @@ fn rejected_handshakes_do_not_flood_the_log() {
 }
 
 #[test]
-fn p82_nested_transaction_is_cheap_with_or_without_permission() {
+fn nested_transaction_is_cheap_with_or_without_permission() {
     let server = Server::ours_with_long_timeout(&[]);
     block_on(async {
         let channel = server.channel().await;

@@ -35,7 +35,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn p59_cluster_recovers_from_its_last_member() {
+fn cluster_recovers_from_its_last_member() {
     let mut three = Server::three_with_elections(&[]);
     let urls: Vec<String> = three
         .iter()

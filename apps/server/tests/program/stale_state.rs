@@ -82,7 +82,7 @@ fn write(endpoints: &str, value: &str) -> i64 {
 }
 
 #[test]
-fn p75_restarted_member_serves_no_stale_reads_or_watches() {
+fn restarted_member_serves_no_stale_reads_or_watches() {
     let mut three = Server::three_with_elections(&[]);
     let others = [&three[0].client_url[..], &three[1].client_url].join(",");
     soon(&three[2].client_url, &["put", "key", "0"]);
@@ -107,7 +107,7 @@ fn p75_restarted_member_serves_no_stale_reads_or_watches() {
 }
 
 #[test]
-fn p75_readded_wiped_member_never_returns_empty_state() {
+fn readded_wiped_member_never_returns_empty_state() {
     let mut three = Server::three_with_elections(&[]);
     let others = [&three[0].client_url[..], &three[1].client_url].join(",");
     // Write large values first, so that the key written after them takes longer to reach the

@@ -251,7 +251,7 @@ fn log_matches_reference_model() {
 }
 
 #[test]
-fn p15_sync_of_overwritten_entries_is_ignored() {
+fn sync_of_overwritten_entries_is_ignored() {
     let mut log = with(&[1, 1, 1]);
     log.take_unwritten(1);
     log.truncate(2);
@@ -268,7 +268,7 @@ fn p15_sync_of_overwritten_entries_is_ignored() {
 }
 
 #[test]
-fn p42_conflicting_snapshot_invalidates_pending_writes() {
+fn conflicting_snapshot_invalidates_pending_writes() {
     let mut log = with(&[1, 1, 1, 1]);
     log.take_unwritten(1);
     log.begin_after(&base_at(2, 3));
@@ -328,7 +328,7 @@ fn appending_with_a_gap_panics() {
 /// Entry timestamps must not decrease, even if a new leader's clock is behind and the earlier
 /// entries have been evicted from the cache.
 #[test]
-fn p57_latest_timestamp_survives_eviction() {
+fn latest_timestamp_survives_eviction() {
     let mut log = empty();
     let time = 7;
     log.append(Entry {
@@ -372,7 +372,7 @@ fn snapshot_metadata_keeps_recent_terms_across_compactions() {
 /// A completed sync implies that all earlier writes are durable. If the completion of an earlier
 /// sync is reported afterward, that report has no effect.
 #[test]
-fn p73_syncs_can_be_reported_in_any_order() {
+fn syncs_can_be_reported_in_any_order() {
     let mut log = with(&[1]);
     log.take_unwritten(1);
     log.append(entry(2, 1, 0));
@@ -386,7 +386,7 @@ fn p73_syncs_can_be_reported_in_any_order() {
 }
 
 #[test]
-fn p71_truncation_reverts_several_memberships() {
+fn truncation_reverts_several_memberships() {
     let version = |version| Membership {
         version,
         ..Membership::default()

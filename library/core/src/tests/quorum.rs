@@ -35,7 +35,7 @@ fn joint(incoming: &[u64], outgoing: &[u64]) -> Membership {
 }
 
 #[test]
-fn p25_majorities_match_brute_force() {
+fn majorities_match_brute_force() {
     for voters in 1..=8 {
         let membership = simple(voters);
         for values in all_values(voters as u32) {
@@ -51,7 +51,7 @@ fn p25_majorities_match_brute_force() {
 }
 
 #[test]
-fn p25_joint_quorum_needs_both_majorities() {
+fn joint_quorum_needs_both_majorities() {
     let halves = [
         vec![1, 2, 3],
         vec![3, 4],
@@ -75,7 +75,7 @@ fn p25_joint_quorum_needs_both_majorities() {
 }
 
 #[test]
-fn p34_quorum_ignores_learners() {
+fn quorum_ignores_learners() {
     let mut membership = simple(3);
     membership.members.push(Member {
         role: Some(Role::Learner),
@@ -90,7 +90,7 @@ fn p34_quorum_ignores_learners() {
 }
 
 #[test]
-fn p51_replacement_counts_only_among_the_new_voters() {
+fn replacement_counts_only_among_the_new_voters() {
     let (old, new) = (MemberId::new(3, 103), MemberId::new(3, 777));
     for is_promoted in [false, true] {
         let mut membership = simple(3);

@@ -428,7 +428,7 @@ fn message_size_estimate_is_an_upper_bound() {
 }
 
 #[test]
-fn p48_truncated_bytes_are_an_error() {
+fn truncated_bytes_are_an_error() {
     let mut any = Any(3);
     for _ in 0..300 {
         let bytes = any.message().to_bytes();
@@ -453,7 +453,7 @@ fn flipped_bits_never_panic() {
 }
 
 #[test]
-fn p48_random_bytes_never_panic() {
+fn random_bytes_never_panic() {
     let mut any = Any(5);
     for _ in 0..20_000 {
         let mut noise: Vec<u8> = (0..any.below(120)).map(|_| any.number() as u8).collect();
@@ -610,7 +610,7 @@ fn join_reply_encoding_is_stable() {
 }
 
 #[test]
-fn p58_errors_name_the_unknown_value() {
+fn errors_name_the_unknown_value() {
     let mut entry = golden_entry().to_bytes().to_vec();
     entry[13] = 17;
     let error = Entry::from_bytes(entry.into()).unwrap_err();

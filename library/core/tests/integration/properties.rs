@@ -164,7 +164,7 @@ fn runs(first: u64, runs: u64, length: u64) -> Vec<u64> {
 }
 
 #[test]
-fn p18_diverged_logs_converge_in_one_round_per_term() {
+fn diverged_logs_converge_in_one_round_per_term() {
     for count in [1, 7, 50, 200] {
         let length = 10_000 / count;
         // Both logs have 10,000 entries, and no term in common.
@@ -178,7 +178,7 @@ fn p18_diverged_logs_converge_in_one_round_per_term() {
 }
 
 #[test]
-fn p18_one_probe_finds_the_match_in_shorter_or_longer_log() {
+fn one_probe_finds_the_match_in_shorter_or_longer_log() {
     let long: Vec<u64> = (0..10_000).map(|place| 1 + place / 100).collect();
     // One round each for the probe, the first entries and the remaining entries.
     assert_eq!(rounds_to_converge(&long, &[]), 3);
@@ -190,7 +190,7 @@ fn p18_one_probe_finds_the_match_in_shorter_or_longer_log() {
 
 /// A stale rejection never lowers the match index, and the logs still converge.
 #[test]
-fn p16_stale_rejection_never_lowers_match_index() {
+fn stale_rejection_never_lowers_match_index() {
     let (leader, follower) = (runs(2, 9, 3), runs(1, 9, 3));
     // Each message has one entry, so many messages are in flight when the rejections arrive.
     let config = Config {
@@ -299,7 +299,7 @@ fn promise_after_startup_lasts_at_most_an_hour() {
 }
 
 #[test]
-fn p03_positions_order_by_term_then_index() {
+fn positions_order_by_term_then_index() {
     let rising = [(0, 0), (1, 1), (9, 1), (3, 2), (4, 2), (1, 3)];
     let rising = rising.map(|(index, term)| LogId::new(index, term));
     assert!(rising.is_sorted_by(|a, b| a < b), "{rising:?}");
@@ -452,7 +452,7 @@ fn acknowledged(message: &Message) -> Option<Message> {
 /// Replicas with the same seed get different election timeouts, in every round and after every
 /// restart.
 #[test]
-fn p11_election_timeouts_differ_by_replica_process_and_round() {
+fn election_timeouts_differ_by_replica_process_and_round() {
     let mut waits = BTreeSet::new();
     for (id, process) in (1..=3).flat_map(|id| (1..=4).map(move |process| (id, process))) {
         let config = Config {
@@ -518,7 +518,7 @@ fn election_timeout_doubles_without_a_leader() {
 
 /// The wall clock is used only for entry timestamps, which never decrease.
 #[test]
-fn p57_wall_clock_jumps_affect_only_timestamps() {
+fn wall_clock_jumps_affect_only_timestamps() {
     const HOUR: u64 = 3_600_000_000_000;
     let play = |walls: [u64; 3]| {
         let mut raft = replica(1, &[1], at(0));

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn p58_only_replica_that_differs_from_majority_stops() {
+    fn only_replica_that_differs_from_majority_stops() {
         let (three, mut digests) = (voters(3), Digests::default());
         digests.take(report(7, 1));
         assert!(!digests.has_diverged(ReplicaId(1), report(7, 1), &three));
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn p58_missing_report_is_not_agreement() {
+    fn missing_report_is_not_agreement() {
         let (three, mut digests) = (voters(3), Digests::default());
         assert!(
             !digests.has_diverged(ReplicaId(2), report(7, 1), &three),

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn p56_retry_returns_the_first_response() {
+    fn retry_returns_the_first_response() {
         let mut sessions = Sessions::default();
         sessions.register(5, 5, MOST);
         let first = propose(&mut sessions, 6, request_id(5, 1, 1), 77, b"first");

@@ -67,7 +67,7 @@ fn assert_has_diverged(cluster: &Cluster<Sum>, node: usize) {
 }
 
 #[test]
-fn p58_flipped_bit_stops_follower() {
+fn flipped_bit_stops_follower() {
     let (mut cluster, leader, follower) = start(3, INTERVAL);
     assert_eq!(cluster.propose(leader, 5), Ok(5));
     assert_eq!(compare(&mut cluster), [true; 3]);
@@ -82,7 +82,7 @@ fn p58_flipped_bit_stops_follower() {
 /// A new leader compares digests immediately, because members may have been restored from different
 /// backups while there was no leader.
 #[test]
-fn p58_new_leader_compares_digests_immediately() {
+fn new_leader_compares_digests_immediately() {
     let (mut cluster, leader, corrupt) = start(3, FOREVER);
     assert_eq!(cluster.propose(leader, 5), Ok(5));
     flip_a_bit(&mut cluster, corrupt);
@@ -98,7 +98,7 @@ fn p58_new_leader_compares_digests_immediately() {
 /// If the two replicas of a cluster diverge, there is no majority to decide which state is correct.
 /// Both replicas keep running, but neither reports a matching digest.
 #[test]
-fn p58_two_diverged_replicas_report_no_match() {
+fn two_diverged_replicas_report_no_match() {
     let (mut cluster, leader, _) = start(2, INTERVAL);
     assert_eq!(compare(&mut cluster), [true; 2]);
     flip_a_bit(&mut cluster, leader);

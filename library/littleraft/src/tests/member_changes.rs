@@ -54,7 +54,7 @@ fn lose_change(
 
 /// The old leader catches up from a snapshot, which does not show whether the change was committed.
 #[test]
-fn p54_change_covered_by_snapshot_has_unknown_outcome() {
+fn change_covered_by_snapshot_has_unknown_outcome() {
     let (mut cluster, old, _) =
         <Cluster>::start_with(3, |settings| settings.config.snapshot_entries = 20);
     let (new, change) = lose_change(&mut cluster, Change::Add(voter(NEW)));
@@ -71,7 +71,7 @@ fn p54_change_covered_by_snapshot_has_unknown_outcome() {
 /// If another entry was committed at the index of the change, or the new leader's log ends before
 /// that index, the change was definitely not applied and is proposed again.
 #[test]
-fn p54_change_replaced_by_new_leader_is_retried() {
+fn change_replaced_by_new_leader_is_retried() {
     let (mut cluster, ..) = Cluster::start();
     let learner = Member {
         role: Some(Role::Learner),
@@ -108,7 +108,7 @@ fn add_reports_member_that_never_starts() {
     }
 }
 
-/// The core's scenario `p35_change_without_quorum_is_rejected` checks that the leader reports the
+/// The core's scenario `change_without_quorum_is_rejected` checks that the leader reports the
 /// correct ids.
 #[test]
 fn no_quorum_error_names_unreachable_members() {

@@ -147,7 +147,7 @@ impl Follower {
 }
 
 #[test]
-fn p54_command_committed_by_next_leader_is_not_resent() {
+fn command_committed_by_next_leader_is_not_resent() {
     let mut follower = Follower::new();
     let pending = follower.propose("a");
     let [a] = follower.forwarded(["a"]);
@@ -178,7 +178,7 @@ fn lost_commands_are_resent_in_order_before_newer_ones() {
 
 /// A different entry is committed at the command's index.
 #[test]
-fn p55_replaced_command_does_not_get_another_response() {
+fn replaced_command_does_not_get_another_response() {
     let mut follower = Follower::new();
     let pending = follower.propose("a");
     let [a] = follower.forwarded(["a"]);

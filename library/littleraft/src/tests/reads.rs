@@ -8,7 +8,7 @@ use crate::error::Unavailable;
 /// A replica must not serve a read as soon as it has the read index. It must wait until its state
 /// machine has applied the entries up to that index.
 #[test]
-fn p39_read_waits_until_local_replica_has_applied() {
+fn read_waits_until_local_replica_has_applied() {
     let (mut cluster, leader, slow) = Cluster::start();
     cluster.nodes[slow].set_cost(50 * TICK);
     for count in 1..=30 {
@@ -20,7 +20,7 @@ fn p39_read_waits_until_local_replica_has_applied() {
 
 /// The replica receives heartbeats and the read index, but never the entries up to that index.
 #[test]
-fn p40_read_times_out_if_entries_never_arrive() {
+fn read_times_out_if_entries_never_arrive() {
     let (mut cluster, leader, follower) = Cluster::start();
     cluster.drop_messages(move |message| {
         message.to.replica == id(follower)

@@ -52,7 +52,7 @@ fn command_is_retried_until_outcome_is_known() {
 }
 
 #[test]
-fn p54_entry_replaced_by_new_leader_is_proposed_again() {
+fn entry_replaced_by_new_leader_is_proposed_again() {
     let (mut cluster, old, _) = Cluster::start();
     cluster.isolate(old);
     let lost = cluster.nodes[old].propose("lost");

@@ -25,7 +25,7 @@ fn propose(
 }
 
 #[test]
-fn p56_snapshot_transfers_sessions() {
+fn snapshot_transfers_sessions() {
     let (mut cluster, leader, follower) =
         <Cluster>::start_with(3, |settings| settings.config.snapshot_entries = 20);
     cluster.nodes[follower].tasks.crash();
@@ -45,7 +45,7 @@ fn p56_snapshot_transfers_sessions() {
 
 /// One response is restored from the snapshot, and the other by replaying the log.
 #[test]
-fn p56_sessions_survive_restart() {
+fn sessions_survive_restart() {
     let (mut cluster, node, _) = <Cluster>::start_with(1, |_| {});
     let mut session = register(&mut cluster, node);
     let (early, late) = (session.next_request_id(), session.next_request_id());
@@ -61,7 +61,7 @@ fn p56_sessions_survive_restart() {
 
 /// A client on each node retries while successive leaders are partitioned.
 #[test]
-fn p56_commands_apply_once_across_failovers() {
+fn commands_apply_once_across_failovers() {
     let (mut cluster, ..) = Cluster::start();
     let mut sessions = [0, 1, 2].map(|node| register(&mut cluster, node));
     let mut proposed = Vec::new();

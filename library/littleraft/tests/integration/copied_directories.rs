@@ -65,7 +65,7 @@ impl Three {
 }
 
 #[test]
-fn p69_member_restored_from_copy_catches_up() {
+fn member_restored_from_copy_catches_up() {
     let _time = VirtualTime::start();
     let three = Three::new("goes-back");
     let term = three.leader.status().term;
@@ -79,7 +79,7 @@ fn p69_member_restored_from_copy_catches_up() {
 }
 
 #[test]
-fn p69_running_copy_does_not_displace_original() {
+fn running_copy_does_not_displace_original() {
     let three = Three::new("beside");
     // With the other follower stopped, the leader needs the original replica (not its copy) to form
     // a quorum.

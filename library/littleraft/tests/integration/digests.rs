@@ -122,7 +122,7 @@ impl Sums {
 }
 
 #[test]
-fn p58_flipped_bit_stops_leader() {
+fn flipped_bit_stops_leader() {
     let cluster = Sums::new(3);
     let leader = cluster.leader();
     let answer = cluster.replicas[leader].propose(Bytes::from_static(b"three"));

@@ -15,7 +15,7 @@ use crate::common::{
 };
 
 #[test]
-fn p50_durable_state_machine_applies_once_and_serves_snapshots() {
+fn durable_state_machine_applies_once_and_serves_snapshots() {
     let _time = VirtualTime::start();
     let logs = [(); 3].map(|()| MemoryDisk::new());
     let disks = [(); 3].map(|()| Disk::default());

@@ -141,7 +141,7 @@ fn stop_fails_pending_requests_with_accurate_outcomes() {
 /// A follower stores an entry, but its acknowledgment never reaches the old leader. When a new
 /// leader commits the entry, the proposer must still receive the response.
 #[test]
-fn p54_entry_committed_by_new_leader_gets_response() {
+fn entry_committed_by_new_leader_gets_response() {
     let test_cluster = Journals::new(3);
     let old = test_cluster.leader();
     // Use a long election timeout, so that the leader does not step down before a follower has
@@ -179,7 +179,7 @@ fn another_leader(test_cluster: &Journals, old: u64) -> u64 {
 }
 
 #[test]
-fn p60_full_disk_rejects_proposals_and_recovers() {
+fn full_disk_rejects_proposals_and_recovers() {
     let disk = FaultyDisk::in_memory();
     let test_cluster = Journals::with(1, |builder| builder.disk(disk.clone()));
     let replica = test_cluster.at(1);

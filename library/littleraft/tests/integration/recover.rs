@@ -75,7 +75,7 @@ fn accept() -> Recovery {
 /// Two of three replicas are lost, and the third is recovered as a single-member cluster. The lost
 /// replicas later restart without affecting the recovered cluster, and a new replica joins it.
 #[test]
-fn p59_survivor_continues_alone_and_rejects_old_members() {
+fn survivor_continues_alone_and_rejects_old_members() {
     let _time = VirtualTime::start();
     let at = Dir::new("recover");
     let everybody = members(4);

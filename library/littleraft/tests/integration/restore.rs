@@ -34,7 +34,7 @@ fn start(hosts: &Hosts, id: u64) -> Replica<Store> {
 }
 
 #[test]
-fn p59_restored_state_reaches_initial_and_new_members() {
+fn restored_state_reaches_initial_and_new_members() {
     let hosts = Hosts::tcp();
     let clusters = [1, 2, 3].map(|id| restore(&hosts, id, 3, "backup"));
     assert_eq!(clusters, [clusters[0]; 3]);
@@ -76,7 +76,7 @@ fn restored_founder_sends_the_backup_to_empty_members() {
 }
 
 #[test]
-fn p59_members_restored_from_different_states_reject_each_other() {
+fn members_restored_from_different_states_reject_each_other() {
     let hosts = Hosts::new();
     let backups = [(1, "backup"), (2, "backup"), (3, "another backup")];
     let clusters = backups.map(|(id, backup)| restore(&hosts, id, 3, backup));

@@ -24,7 +24,7 @@ fn commands(replica: &Replica<Journal>) -> Vec<String> {
 }
 
 #[test]
-fn p56_retry_on_any_replica_returns_original_response() {
+fn retry_on_any_replica_returns_original_response() {
     let mut cluster = Journals::new(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let mut session = session(cluster.at(follower));
@@ -56,7 +56,7 @@ fn p56_retry_on_any_replica_returns_original_response() {
 }
 
 #[test]
-fn p56_durable_state_machine_persists_sessions() {
+fn durable_state_machine_persists_sessions() {
     let _time = VirtualTime::start();
     let (log, disk) = (MemoryDisk::new(), Disk::default());
     let start = || {

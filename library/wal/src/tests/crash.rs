@@ -71,7 +71,7 @@ fn check_survives(disk: &Arc<TestDisk>, acknowledged: usize, writes: &[Write], a
 }
 
 #[test]
-fn p49_power_loss_at_every_byte_keeps_acknowledged_writes() {
+fn power_loss_at_every_byte_keeps_acknowledged_writes() {
     let writes = history();
     let whole = Arc::new(TestDisk::default());
     assert_eq!(append_all(&whole, &writes), writes.len());
@@ -110,7 +110,7 @@ fn torn_unsynced_writes_keep_acknowledged_writes() {
 }
 
 #[test]
-fn p60_failure_of_any_operation_keeps_acknowledged_writes() {
+fn failure_of_any_operation_keeps_acknowledged_writes() {
     let writes = history();
     let whole = Arc::new(TestDisk::default());
     append_all(&whole, &writes);
@@ -177,7 +177,7 @@ pub(super) fn finished(writes: &[Write]) -> (Arc<TestDisk>, Wal) {
 const BYTE: (usize, fn(&mut u8)) = (1, |byte| *byte ^= 0x55);
 
 #[test]
-fn p47_byte_corruption_is_detected_or_harmless_after_checkpoint() {
+fn byte_corruption_is_detected_or_harmless_after_checkpoint() {
     let writes = history();
     let (disk, wal) = finished(&writes);
     wal.checkpoint().expect("checkpoints");
@@ -188,7 +188,7 @@ fn p47_byte_corruption_is_detected_or_harmless_after_checkpoint() {
 
 /// Any sector may be lost, including the sector that holds the newest append.
 #[test]
-fn p47_sector_loss_is_detected_or_harmless_after_checkpoint() {
+fn sector_loss_is_detected_or_harmless_after_checkpoint() {
     let garbage: fn(&mut u8) = |byte| *byte ^= 0x55;
     for corruption in [garbage, |byte| *byte = 0] {
         for count in 1..=history().len() {
@@ -205,7 +205,7 @@ fn p47_sector_loss_is_detected_or_harmless_after_checkpoint() {
 
 /// The checkpoint after a restart covers the batches that were written before the crash.
 #[test]
-fn p47_sector_loss_before_torn_tail_is_detected_or_harmless() {
+fn sector_loss_before_torn_tail_is_detected_or_harmless() {
     let writes = [write(1, 3, 1), write(4, 3, 1)];
     let (disk, mut wal) = finished(&writes);
     disk.cut_power_after(100);
@@ -255,7 +255,7 @@ fn missing_file_is_reported_as_corruption() {
 }
 
 #[test]
-fn p47_torn_tail_is_reported_and_never_overwritten() {
+fn torn_tail_is_reported_and_never_overwritten() {
     let writes = [write(1, 3, 1)];
     let (disk, mut wal) = finished(&writes);
     disk.cut_power_after(100);

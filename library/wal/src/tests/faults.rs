@@ -33,7 +33,7 @@ fn append_is_one_write_and_one_sync_even_in_a_new_segment() {
 }
 
 #[test]
-fn p46_failed_write_or_fsync_closes_the_log() {
+fn failed_write_or_fsync_closes_the_log() {
     for (at, doing) in ["write", "flush"].iter().enumerate() {
         let disk = Arc::new(TestDisk::default());
         let (mut wal, _) = open(&disk).expect("opens");
@@ -60,7 +60,7 @@ fn p46_failed_write_or_fsync_closes_the_log() {
 }
 
 #[test]
-fn p46_startup_syncs_data_left_by_a_killed_process() {
+fn startup_syncs_data_left_by_a_killed_process() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     disk.take_ops();
@@ -82,7 +82,7 @@ fn p46_startup_syncs_data_left_by_a_killed_process() {
 /// contain bytes that are not on disk. The next startup must sync these bytes before it relies on
 /// them.
 #[test]
-fn p46_startup_syncs_data_left_by_any_failed_operation() {
+fn startup_syncs_data_left_by_any_failed_operation() {
     let mut removals = 0;
     for failing in 0.. {
         let disk = Arc::new(TestDisk::default());
@@ -348,7 +348,7 @@ fn entry_with_a_bad_checksum_is_rejected() {
 }
 
 #[test]
-fn p48_reads_respect_limits_and_detect_corruption() {
+fn reads_respect_limits_and_detect_corruption() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     let writes = [

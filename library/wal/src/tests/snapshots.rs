@@ -70,7 +70,7 @@ fn store_keeps_two_snapshots_and_reads_the_newest() {
 }
 
 #[test]
-fn p43_snapshot_is_atomic_under_power_loss_at_every_byte() {
+fn snapshot_is_atomic_under_power_loss_at_every_byte() {
     let initial = Arc::new(TestDisk::default());
     save(&store(&initial), 10, &short(10)).expect("saves");
     for at in 0.. {
@@ -147,7 +147,7 @@ fn duplicate_chunks_and_gaps_are_ignored() {
 }
 
 #[test]
-fn p43_missing_snapshot_is_reported() {
+fn missing_snapshot_is_reported() {
     let disk = Arc::new(TestDisk::default());
     let store = store(&disk);
     assert!(
@@ -166,7 +166,7 @@ fn p43_missing_snapshot_is_reported() {
 
 /// Startup must sync a directory entry that a killed process has left only in the page cache.
 #[test]
-fn p46_snapshot_seen_at_startup_survives_power_loss() {
+fn snapshot_seen_at_startup_survives_power_loss() {
     for failing in 0..8 {
         let disk = Arc::new(TestDisk::default());
         let first = store(&disk);

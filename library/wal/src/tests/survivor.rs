@@ -123,7 +123,7 @@ fn check_whole(disk: &Arc<TestDisk>, at: &str) {
 }
 
 #[test]
-fn p59_recovery_is_atomic_under_a_crash_at_every_step() {
+fn recovery_is_atomic_under_a_crash_at_every_step() {
     let whole = written();
     whole.take_ops();
     recover(&whole).expect("recovery should succeed");
@@ -145,7 +145,7 @@ fn p59_recovery_is_atomic_under_a_crash_at_every_step() {
 }
 
 #[test]
-fn p59_recovery_is_atomic_under_power_loss_at_every_byte() {
+fn recovery_is_atomic_under_power_loss_at_every_byte() {
     let whole = written();
     let began = whole.written();
     recover(&whole).expect("recovery should succeed");

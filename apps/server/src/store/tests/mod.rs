@@ -358,7 +358,7 @@ fn missing_key_compares_as_zero_except_by_value() {
 /// The data, the applied position and the library's state must be consistent with each other after
 /// any crash.
 #[test]
-fn p50_log_replay_restores_state_after_any_crash() {
+fn log_replay_restores_state_after_any_crash() {
     let commands: Vec<Kind> = (0..40)
         .map(|n| match n % 8 {
             6 => Kind::DeleteRange(delete(&format!("k{}", n % 5), "")),
@@ -501,7 +501,7 @@ fn member_attributes_survive_restart_and_snapshot() {
 }
 
 #[test]
-fn p44_snapshot_is_consistent_under_concurrent_writes() {
+fn snapshot_is_consistent_under_concurrent_writes() {
     for flush_before in [false, true] {
         let mut driven = TestStore::in_memory();
         driven.apply(put("a", "1")).unwrap();
@@ -631,7 +631,7 @@ fn maintenance_thread_flushes_on_shutdown() {
 }
 
 #[test]
-fn p58_unknown_command_stops_the_replica() {
+fn unknown_command_stops_the_replica() {
     let mut driven = TestStore::in_memory();
     let garbage = Bytes::from_static(&[0xff; 3]);
     let answer = driven.store.execute(LogId::new(1, 1), 0, &garbage);

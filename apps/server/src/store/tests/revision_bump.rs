@@ -25,7 +25,7 @@ fn bump_invalidates_tokens_issued_after_the_backup() {
 }
 
 #[test]
-fn p59_bump_keeps_keys_and_hides_old_revisions() {
+fn bump_keeps_keys_and_hides_old_revisions() {
     let folder = TempDir::new("raised");
     let open =
         || TestStore::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());

@@ -128,7 +128,7 @@ impl Leader {
 }
 
 #[test]
-fn p45_duplicate_replies_are_ignored() {
+fn duplicate_replies_are_ignored() {
     let mut leader = Leader::sending();
     let probe = leader.number;
     assert_eq!(leader.reply(Stored(0)), "chunk at 0");
@@ -145,7 +145,7 @@ fn p45_duplicate_replies_are_ignored() {
 }
 
 #[test]
-fn p45_late_reply_of_an_earlier_snapshot() {
+fn late_reply_of_an_earlier_snapshot() {
     let mut leader = Leader::sending();
     let earlier = leader.number;
     leader.reply(Received);
@@ -159,7 +159,7 @@ fn p45_late_reply_of_an_earlier_snapshot() {
 }
 
 #[test]
-fn p45_lost_chunk_is_resent() {
+fn lost_chunk_is_resent() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(Stored(0)), "chunk at 0");
     assert_eq!(leader.run_after(ELECTION - TICK), "");
@@ -171,7 +171,7 @@ fn p45_lost_chunk_is_resent() {
 
 /// On a slow link, resending a chunk would further delay the next chunk.
 #[test]
-fn p53_slow_link_gets_each_chunk_once() {
+fn slow_link_gets_each_chunk_once() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(Stored(0)), "chunk at 0");
     for _ in 0..20 {
@@ -189,13 +189,13 @@ fn p53_slow_link_gets_each_chunk_once() {
 }
 
 #[test]
-fn p45_snapshot_continues_an_interrupted_one() {
+fn snapshot_continues_an_interrupted_one() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(Stored(4)), "chunk at 4");
 }
 
 #[test]
-fn p45_receiver_loses_its_chunks() {
+fn receiver_loses_its_chunks() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(Stored(4)), "chunk at 4");
     assert_eq!(leader.reply(Stored(0)), "chunk at 0");
@@ -204,7 +204,7 @@ fn p45_receiver_loses_its_chunks() {
 
 /// When the follower restarts during a transfer, the leader first probes the follower's log again.
 #[test]
-fn p45_receiver_restarts_in_the_middle() {
+fn receiver_restarts_in_the_middle() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(Stored(0)), "chunk at 0");
     leader.disconnect();
@@ -220,7 +220,7 @@ fn p45_receiver_restarts_in_the_middle() {
 
 /// Keeping a view open is expensive for the state machine.
 #[test]
-fn p45_snapshot_without_replies_is_given_up() {
+fn snapshot_without_replies_is_given_up() {
     let mut leader = Leader::sending();
     leader.disconnect();
     for (time, is_open) in [(60 * SECOND - TICK, true), (TICK, false)] {
@@ -238,7 +238,7 @@ fn p45_snapshot_without_replies_is_given_up() {
 }
 
 #[test]
-fn p45_rejected_snapshot_is_retried_after_backoff() {
+fn rejected_snapshot_is_retried_after_backoff() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(Rejected), "");
     assert_eq!(leader.run_after(10 * ELECTION - TICK), "");
@@ -246,7 +246,7 @@ fn p45_rejected_snapshot_is_retried_after_backoff() {
 }
 
 #[test]
-fn p45_rejected_snapshot_is_not_resent() {
+fn rejected_snapshot_is_not_resent() {
     for (end, backoff, next) in [
         (Rejected, 10, "open view, probe"),
         (Received, 1, "open file, probe"),
