@@ -48,7 +48,8 @@ pub fn run_replica_if_child() {
     if let [command, id, members, dir, witness @ ..] = &words[..]
         && command == SUBCOMMAND
     {
-        let (dir, witness) = (Path::new(dir), witness.first().map(|id| number(id)));
+        let dir = Path::new(dir);
+        let witness = witness.first().map(|id| number(id));
         match number(id) {
             id if Some(id) == witness => serve_as_witness(id, members, dir),
             id => serve(id, members, dir, witness),
@@ -200,7 +201,8 @@ fn cpu_micros() -> Value {
 fn begin(replica: &Replica<Counter>, background: &Arc<AtomicBool>, clients: u64) -> Value {
     background.store(true, Relaxed);
     for _ in 0..clients {
-        let (replica, background) = (replica.clone(), background.clone());
+        let replica = replica.clone();
+        let background = background.clone();
         thread::spawn(move || {
             while background.load(Relaxed) {
                 // The result does not matter for the load.

@@ -31,7 +31,8 @@ impl Client {
 
     /// Writes a key, and returns the index of the write in the log.
     pub async fn put(&self, id: u64, key: &str, value: &str) -> io::Result<u64> {
-        let (key, value) = (key.into(), value.into());
+        let key = key.into();
+        let value = value.into();
         self.post(id, "put", Put { key, value }).await
     }
 

@@ -124,7 +124,8 @@ fn add(cluster: &Cluster) -> ActionResult<(String, String)> {
 
 /// Adds a sentence about a replica to the timeline, and returns it.
 fn announce(cluster: &Cluster, id: u64, is_cause: bool, en: &str, zh: &str) -> (String, String) {
-    let (en, zh) = (format!("Replica {id} {en}."), format!("副本 {id} {zh}。"));
+    let en = format!("Replica {id} {en}.");
+    let zh = format!("副本 {id} {zh}。");
     cluster.show(is_cause, en.clone(), zh.clone());
     (en, zh)
 }

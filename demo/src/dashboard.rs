@@ -59,7 +59,8 @@ async fn act(State(cluster): Shared, Json(action): Json<Action>) -> (StatusCode,
     match perform(&cluster, action).await {
         Ok(outcome) => (StatusCode::OK, Json(outcome)),
         Err(error) => {
-            let (en, zh) = (format!("Failed: {error}."), format!("失败：{error}。"));
+            let en = format!("Failed: {error}.");
+            let zh = format!("失败：{error}。");
             (StatusCode::CONFLICT, Json(Outcome::Text(Text { en, zh })))
         }
     }

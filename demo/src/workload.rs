@@ -38,7 +38,8 @@ impl Workload {
     fn start(cluster: &Arc<Cluster>, is_recorded: bool) -> Self {
         let ledger = Arc::<Mutex<Ledger>>::default();
         let clients = (0..CLIENTS).map(|client| {
-            let (cluster, ledger) = (Arc::clone(cluster), Arc::clone(&ledger));
+            let cluster = Arc::clone(cluster);
+            let ledger = Arc::clone(&ledger);
             async move {
                 for number in 0_u64.. {
                     let key = if is_recorded {

@@ -71,7 +71,8 @@ impl Running {
 
     /// Waits until the dashboard shows exactly these replicas, all of them as voters.
     fn shows(&self, expected: &[(&str, Condition)]) {
-        let (since, deadline) = (littleraft_dashboard::now(), Instant::now() + TIMEOUT);
+        let since = littleraft_dashboard::now();
+        let deadline = Instant::now() + TIMEOUT;
         for line in self.send("GET /frames", "").lines().map(Result::unwrap) {
             let Some(json) = line.strip_prefix("data: ") else {
                 continue;

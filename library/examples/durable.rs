@@ -148,7 +148,8 @@ fn restore(data_dir: &Path, id: u64, total: u64) -> Result<(), Box<dyn Error>> {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
-    let (original, restored) = (dir.path().join("original"), dir.path().join("restored"));
+    let original = dir.path().join("original");
+    let restored = dir.path().join("restored");
     let replicas = start(&original)?;
     replicas[0].propose(10).wait()?;
     for replica in replicas {

@@ -22,7 +22,8 @@ fn main() -> Result<(), Box<dyn Error>> {
             .data_dir(data_dir(id))
             .start(Counter::default)
     };
-    let (first, second) = (start(1)?, start(2)?);
+    let first = start(1)?;
+    let second = start(2)?;
     let _witness = Replica::builder(3)
         .members(members.clone())
         .config(config)

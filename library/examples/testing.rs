@@ -106,7 +106,8 @@ async fn write(replica: Replica<impl StateMachine<Command = u64>>) {
 async fn rolling_upgrade_keeps_the_total() {
     let test = Test::new(App::new(Counter::default));
     test.run(async |cluster| {
-        let (old, new) = (App::new(Counter::default), App::new(NextCounter::default));
+        let old = App::new(Counter::default);
+        let new = App::new(NextCounter::default);
         for id in cluster.ids() {
             // Upgrade, roll back and upgrade again, each time with a snapshot of the other release.
             write(cluster.replica(id)).await;

@@ -132,7 +132,8 @@ impl Port {
     ) -> ! {
         let shared = Arc::new((tls, handle));
         while let Some((stream, from)) = shutdown::unless_draining(self.accept()).await {
-            let (shared, guard) = (Arc::clone(&shared), shutdown::guard());
+            let shared = Arc::clone(&shared);
+            let guard = shutdown::guard();
             tokio::spawn(async move {
                 let (tls, handle) = &*shared;
                 if let Some(connection) = Connection::establish(stream, from, tls).await {

@@ -76,7 +76,8 @@ impl Process {
         archiving: &ArchiveHandle<M>,
         transfer: impl Future<Output = ()> + Send + 'static,
     ) {
-        let (stopping, archiver) = (replica.clone(), archiving.clone());
+        let stopping = replica.clone();
+        let archiver = archiving.clone();
         // Sending fails only if the process is already exiting.
         let _ = self.0.send(Box::pin(async move {
             shutdown::await_transfer(transfer).await;
@@ -86,7 +87,8 @@ impl Process {
             // The thread below reports the result.
             let _ = stopping.stop().await;
         }));
-        let (replica, archiving) = (replica.clone(), archiving.clone());
+        let replica = replica.clone();
+        let archiving = archiving.clone();
         let runtime = Handle::current();
         thread::spawn(move || {
             runtime.block_on(log_changes(StatusChanges::new(&replica)));
@@ -111,7 +113,8 @@ async fn avoid_leadership<M: RawStateMachine>(replica: Replica<M>) {
 
 /// Logs leadership and repair events until the replica stops.
 async fn log_changes<M: RawStateMachine>(mut changes: StatusChanges<M>) {
-    let (mut leader, mut was_repairing) = (None, false);
+    let mut leader = None;
+    let mut was_repairing = false;
     while let Some(status) = changes.next().await {
         let id = status.id;
         if status.leader != leader && status.leader == Some(id) {

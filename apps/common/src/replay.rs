@@ -96,7 +96,8 @@ impl<M: Restorable> ReplayedState<M> {
         parent: &Path,
         check: impl Fn(&M) -> io::Result<()>,
     ) -> Result<Self, ReplayError> {
-        let (mut replayed, mut tried) = (Self::unchecked(archive, moment, parent, M::create)?, 1);
+        let mut replayed = Self::unchecked(archive, moment, parent, M::create)?;
+        let mut tried = 1;
         while let Err(error) = check(replayed.past.machine()) {
             if error.kind() != io::ErrorKind::InvalidData {
                 return Err(ReplayError::Check(error));

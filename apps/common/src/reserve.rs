@@ -45,7 +45,8 @@ pub struct Usage {
 impl Reserve {
     /// Returns the reserve in `dir`, without creating its file.
     pub fn new(dir: &Path) -> Self {
-        let (dir, path) = (dir.to_owned(), dir.join("reserve"));
+        let dir = dir.to_owned();
+        let path = dir.join("reserve");
         Self { dir, path }
     }
 

@@ -192,7 +192,8 @@ fn create<M: Restorable>(
     replay: impl FnOnce(&Path) -> Result<ReplayedState<M>, Box<dyn Error>>,
 ) -> Result<(String, TimelineId), Box<dyn Error>> {
     // The library must create `dir` itself, so the state machine's files are moved there afterward.
-    let (state, scratch) = (dir.with_file_name(STATE_DIR), dir.with_file_name("replay"));
+    let state = dir.with_file_name(STATE_DIR);
+    let scratch = dir.with_file_name("replay");
     for dir in [&state, &scratch] {
         DirBuilder::new().mode(0o700).create(dir)?;
     }

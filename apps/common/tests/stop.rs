@@ -85,7 +85,8 @@ fn stopped_replica_does_not_exit_the_test_process() {
 
 #[test]
 fn replica_does_not_join_another_app() {
-    let (directory, first) = (tempfile::tempdir().unwrap(), address::free_address());
+    let directory = tempfile::tempdir().unwrap();
+    let first = address::free_address();
     let start = |app: &str, flags: String| {
         let data_dir = format!("--data-dir={}", directory.path().join(app).display());
         let arguments = [app, "--listen=", &data_dir]

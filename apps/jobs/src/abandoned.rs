@@ -81,7 +81,8 @@ mod tests {
 
     #[test]
     fn only_a_long_absence_releases_the_jobs_of_a_member() {
-        let (mut absences, start) = (Absences::default(), Instant::now());
+        let mut absences = Absences::default();
+        let start = Instant::now();
         let mut gone = |seconds, is_reachable| {
             let now = start + Duration::from_secs(seconds);
             absences.update([3].into(), |_| true, |_| is_reachable, now)

@@ -68,7 +68,8 @@ impl Connection {
     async fn close(self) {
         // The proposal may take long, and must not hold a file descriptor.
         drop(self.input);
-        let (service, client) = (self.service, self.client);
+        let service = self.service;
+        let client = self.client;
         service.clients.all().remove(&client);
         let leave = Command::Leave {
             client,
@@ -125,10 +126,12 @@ impl Connection {
     }
 
     async fn answer_and_record(&mut self, request: Request) -> EncodedResponse {
-        let (counter, start) = (stats::counter(&request), Instant::now());
+        let counter = stats::counter(&request);
+        let start = Instant::now();
         self.service.count(counter);
         let answer = self.answer(request).await;
-        let (metrics, name) = (&self.service.metrics, counter.trim_start_matches("cmd-"));
+        let metrics = &self.service.metrics;
+        let name = counter.trim_start_matches("cmd-");
         metrics.observe(name, start.elapsed());
         answer.unwrap_or_else(|failure| {
             FAILED.emit(format_args!("request failed: {failure}"));
@@ -312,7 +315,8 @@ impl Connection {
         tubes: &Arc<[String]>,
         end: Option<Instant>,
     ) -> Result<Result<u64, &'static str>, Failure> {
-        let (client, service) = (self.client, Arc::clone(&self.service));
+        let client = self.client;
+        let service = Arc::clone(&self.service);
         let watched = [Arc::clone(tubes)];
         // This read is linearizable, so it sees every job whose `put` was acknowledged by any
         // replica.

@@ -45,7 +45,8 @@ pub async fn reclaim_space(service: Arc<Service>, peak_bytes: Arc<AtomicUsize>) 
         else {
             continue;
         };
-        let (peak, bytes) = (peak_bytes.load(Relaxed), found.value);
+        let peak = peak_bytes.load(Relaxed);
+        let bytes = found.value;
         // If replacing the snapshots fails, the peak size is not reset, so the next iteration tries
         // again.
         if peak > KEPT_BYTES && bytes < peak / 4 && replace_snapshots(&service).await.is_ok() {

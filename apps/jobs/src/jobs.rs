@@ -384,7 +384,8 @@ mod tests {
 
     #[test]
     fn maximum_values_do_not_overflow() {
-        let (mut jobs, most) = (Jobs::default(), u32::MAX);
+        let mut jobs = Jobs::default();
+        let most = u32::MAX;
         let now = i64::MAX as Time;
         let client = Client {
             replica: 1,

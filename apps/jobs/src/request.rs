@@ -130,7 +130,8 @@ async fn skip_line(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<bool> 
     loop {
         let buffer = input.fill_buf().await?;
         let end = buffer.iter().position(|byte| *byte == b'\n');
-        let (length, is_empty) = (buffer.len(), buffer.is_empty());
+        let length = buffer.len();
+        let is_empty = buffer.is_empty();
         input.consume(end.map_or(length, |end| end + 1));
         if end.is_some() || is_empty {
             return Ok(end.is_some());

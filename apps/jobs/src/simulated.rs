@@ -12,7 +12,8 @@ fn command(chance: &mut Chance<'_>) -> Command {
     };
     let id = 1 + chance.below(40);
     let tube = ["a", "b"][chance.below(2) as usize].to_owned();
-    let (priority, delay) = (chance.below(3) as u32, chance.below(3) as u32);
+    let priority = chance.below(3) as u32;
+    let delay = chance.below(3) as u32;
     let order = Schedule {
         priority,
         delay,

@@ -135,7 +135,8 @@ fn snapshot(machine: &Machine) -> Vec<u8> {
 fn snapshot_size_estimate_is_close() {
     let mut machine = Machine::default();
     let ids = Vec::from_iter((0..1_000).map(|priority| put(&mut machine.jobs, priority, 0)));
-    let (bytes, estimate) = (snapshot(&machine).len(), machine.jobs.bytes());
+    let bytes = snapshot(&machine).len();
+    let estimate = machine.jobs.bytes();
     assert!(
         estimate.abs_diff(bytes) < bytes / 4,
         "estimated {estimate} bytes, actual {bytes}"

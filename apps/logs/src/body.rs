@@ -52,7 +52,8 @@ fn inflate(
     max_bytes: usize,
     permit: &mut MemoryPermit,
 ) -> Result<Vec<u8>, HttpError> {
-    let (mut part, mut bytes) = ([0; 16 << 10], Vec::new());
+    let mut part = [0; 16 << 10];
+    let mut bytes = Vec::new();
     loop {
         match decoder.read(&mut part).map_err(HttpError::bad)? {
             0 => return Ok(bytes),
@@ -81,7 +82,8 @@ async fn receive(
     permit: &mut MemoryPermit,
 ) -> Result<Vec<u8>, HttpError> {
     let read = async {
-        let (mut parts, mut bytes) = (body.into_data_stream(), Vec::new());
+        let mut parts = body.into_data_stream();
+        let mut bytes = Vec::new();
         while let Some(part) = parts.next().await {
             append(
                 &mut bytes,

@@ -148,7 +148,8 @@ impl ChunkStore {
     fn file(&self, number: u64, checksums: Checksums) -> Arc<ChunkFile> {
         let name = format!("{}-{number}.parquet", self.generation);
         let path = self.dir.join(name);
-        let (disk, is_closed) = (Arc::clone(&self.disk), Arc::clone(&self.is_closed));
+        let disk = Arc::clone(&self.disk);
+        let is_closed = Arc::clone(&self.is_closed);
         Arc::new(ChunkFile::new(disk, path, checksums, is_closed))
     }
 

@@ -50,7 +50,8 @@ impl Client {
             age: HOUR,
             bytes: 1 << 20,
         };
-        let (dir, local) = (tempfile::tempdir().unwrap(), LocalState::default());
+        let dir = tempfile::tempdir().unwrap();
+        let local = LocalState::default();
         let shared = local.clone();
         let replica = Replica::builder(id)
             .members((1..=size).map(|id| (id, format!("memory-{id}"))))
@@ -150,7 +151,8 @@ pub fn line(app: &str, time: u64, text: &str) -> Value {
 async fn push_accepts_explicit_and_implicit_compression() {
     let client = Client::new();
     let compress = |body: &[u8]| snap::raw::Encoder::new().compress_vec(body).unwrap();
-    let (json, protobuf) = ("application/json", "application/x-protobuf");
+    let json = "application/json";
+    let protobuf = "application/x-protobuf";
     let body = |text| {
         line("mail", client.service.time(), text)
             .to_string()
@@ -393,7 +395,8 @@ async fn replica_with_a_stalled_state_machine_is_not_ready() {
     let client = Client::new();
     let pushed = client.push(&line("mail", client.service.time(), "x")).await;
     assert_eq!(pushed.0, 204);
-    let ((_resume, resumed), (stalled, is_stalled)) = (mpsc::channel::<()>(), mpsc::channel());
+    let (_resume, resumed) = mpsc::channel::<()>();
+    let (stalled, is_stalled) = mpsc::channel();
     let _read = client.service.replica.read_stale(move |_| {
         stalled.send(()).unwrap();
         resumed.recv().unwrap_err();

@@ -52,7 +52,8 @@ async fn isolated_replica_fails_all_waiting_clients() {
         let request = Request::get("/loki/api/v1/labels").body(Body::empty());
         client.send_request(request.unwrap())
     });
-    let (push, syslog) = (client.push(&body), relp(&client, "y"));
+    let push = client.push(&body);
+    let syslog = relp(&client, "y");
     let all = async { tokio::join!(socket.next(), push, syslog, join_all(queries)) };
     let (tail, push, is_acknowledged, queries) = timeout(Duration::from_secs(40), all)
         .await

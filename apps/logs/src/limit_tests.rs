@@ -60,7 +60,8 @@ pub async fn relp(client: &Client, text: &str) -> bool {
 
 /// Opens a tail connection.
 async fn follow(client: &Client) -> DuplexStream {
-    let (mut connection, mut head) = (connect(client, TAIL).await, Vec::new());
+    let mut connection = connect(client, TAIL).await;
+    let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(connection.read_u8().await.unwrap());
     }
@@ -151,7 +152,8 @@ async fn idle_clients_are_disconnected() {
 #[tokio::test]
 async fn partial_messages_share_the_memory_budget() {
     let client = Client::new();
-    let (now, large) = (client.service.time(), "x".repeat(200_000));
+    let now = client.service.time();
+    let large = "x".repeat(200_000);
     // The remaining memory budget is enough for one large message, which is held in memory both as
     // a body and as a command.
     let mut others = client.service.memory.permit();
@@ -241,7 +243,8 @@ fn response_size_is_limited() {
 
 #[test]
 fn select_stops_when_the_client_disconnects() {
-    let (logs, looked_at) = (logs(&Labels::default(), 20_000), AtomicUsize::new(0));
+    let logs = logs(&Labels::default(), 20_000);
+    let looked_at = AtomicUsize::new(0);
     let wants = |_: &_| looked_at.fetch_add(1, Ordering::Relaxed) == usize::MAX;
     let is_canceled = || looked_at.load(Ordering::Relaxed) >= 10;
     let found = logs.select(0..Time::MAX, false, 1, |_| true, wants, &is_canceled);
@@ -252,7 +255,8 @@ fn select_stops_when_the_client_disconnects() {
 #[tokio::test]
 async fn read_detects_a_disconnected_client() {
     let client = Client::new();
-    let ((begin, started), (end, ended)) = (oneshot::channel(), oneshot::channel());
+    let (begin, started) = oneshot::channel();
+    let (end, ended) = oneshot::channel();
     let (leave, left) = mpsc::channel();
     let inspect = move |_: &Logs, is_canceled: IsCanceled<'_>| {
         begin.send(is_canceled()).unwrap();

@@ -93,7 +93,8 @@ impl Labels {
     /// get the suffix `_extracted` if they collide with a stream label. If different values have
     /// the same name, the last one keeps it, as in Loki, and the others get a suffix such as `_2`.
     pub fn metadata(&self, pairs: impl DoubleEndedIterator<Item = (String, String)>) -> Self {
-        let (mut metadata, mut suffixes) = (BTreeMap::new(), BTreeMap::new());
+        let mut metadata = BTreeMap::new();
+        let mut suffixes = BTreeMap::new();
         for (name, value) in pairs.rev() {
             let mut name = metadata_name(&name);
             if self.get(&name).is_some() {

@@ -146,7 +146,8 @@ impl Machine {
     }
 
     fn report_date(&mut self, report: &DateReport, context: &Context) -> PushResult {
-        let (policy, size) = (self.logs.policy.unwrap_or_default(), self.logs.size());
+        let policy = self.logs.policy.unwrap_or_default();
+        let size = self.logs.size();
         if let Some(date) = self.logs.dates.record(report, context) {
             self.logs.remove_expired(date, policy.keep.age);
         }
@@ -199,7 +200,8 @@ impl RawStateMachine for Machine {
             self.local.policy.send_replace(Some(policy));
         }
         let size = self.logs.size();
-        let (mut added, mut rejected_batch) = (Vec::new(), None);
+        let mut added = Vec::new();
+        let mut rejected_batch = None;
         for (index, mut batch) in batches.into_iter().enumerate() {
             let admitted = self.logs.admit(&mut batch);
             // `push` also applies the size limits, which may free part of the label budget.

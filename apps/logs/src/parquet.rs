@@ -166,12 +166,15 @@ fn in_time(
     places: &[RowRange],
 ) -> Result<(Vec<RowRange>, Vec<Time>)> {
     let all = values::<Int64Type>(group, TIME, places)?;
-    let (mut found, mut eval_times, mut rest) = (Vec::new(), Vec::new(), &all[..]);
+    let mut found = Vec::new();
+    let mut eval_times = Vec::new();
+    let mut rest = &all[..];
     for (place, labels) in places {
         let (here, after) = rest.split_at(place.len());
         rest = after;
         let before = |end: Time| here.partition_point(|time| (*time as Time) < end);
-        let (first, end) = (before(times.start), before(times.end));
+        let first = before(times.start);
+        let end = before(times.end);
         if first < end {
             let place = place.start + first..place.start + end;
             found.push((place, Arc::clone(labels)));
@@ -190,7 +193,8 @@ fn values<T: DataType>(
     let mut column = get_typed_column_reader::<T>(group.get_column_reader(column)?);
     let too_short = || ParquetError::EOF("a column is too short".to_owned());
     let count = places.iter().map(|(place, _)| place.len()).sum();
-    let (mut values, mut at) = (Vec::with_capacity(count), 0);
+    let mut values = Vec::with_capacity(count);
+    let mut at = 0;
     for (place, _) in places {
         let before = place.start - at;
         if column.skip_records(before)? < before {
@@ -218,7 +222,9 @@ mod tests {
 
     #[test]
     fn stream_labels_are_written_once() {
-        let (streams, lines, bytes) = (200, 20, 10_000);
+        let streams = 200;
+        let lines = 20;
+        let bytes = 10_000;
         let stream = |stream: u32| {
             let label = (format!("l{stream}"), "x".repeat(bytes));
             let line = Line::without_text(Labels::from_iter([label]).into());

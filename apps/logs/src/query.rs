@@ -70,15 +70,15 @@ pub async fn query_range(
     tenants: Tenants,
     params: Params,
 ) -> HttpResult {
-    let (now, encoding) = (service.time(), Encoding::of(&headers));
+    let now = service.time();
+    let encoding = Encoding::of(&headers);
     let permit = service.memory.permit();
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| match params.expr()? {
         Expr::Lines(query) => {
-            let (times, is_backward) = (params.times(now)?, params.is_backward()?);
-            let (selects, has) = (
-                |labels: &_| query.selects(labels),
-                |line: &_| query.has(line),
-            );
+            let times = params.times(now)?;
+            let is_backward = params.is_backward()?;
+            let selects = |labels: &_| query.selects(labels);
+            let has = |line: &_| query.has(line);
             let lines = logs.select(
                 times,
                 is_backward,
@@ -113,7 +113,8 @@ pub async fn query(
     tenants: Tenants,
     params: Params,
 ) -> HttpResult {
-    let (time, permit) = (params.time(service.time())?, service.memory.permit());
+    let time = params.time(service.time())?;
+    let permit = service.memory.permit();
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
         let Expr::Numbers(metric) = params.expr()? else {
             let reason = "log queries are not supported as instant queries; use query_range";
@@ -136,7 +137,8 @@ fn entries<'a>(
     lines: &'a [Line],
     is_canceled: IsCanceled<'_>,
 ) -> Result<Vec<Entry<'a>>, SelectError> {
-    let (mut entries, mut bytes) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut bytes = 0;
     for entry in lines.iter().filter_map(|line| query.process(line)) {
         check_canceled(is_canceled)?;
         bytes += entry.bytes();
@@ -188,7 +190,8 @@ async fn from_labels(
     params: Params,
     list: impl FnOnce(Vec<&Labels>, MemoryPermit) -> HttpResult + Send + 'static,
 ) -> HttpResult {
-    let (now, permit) = (service.time(), service.memory.permit());
+    let now = service.time();
+    let permit = service.memory.permit();
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
         let streams = requested_streams(logs, &params, now, is_canceled)?;
         let labels = streams.iter().map(|stream| &*stream.labels);

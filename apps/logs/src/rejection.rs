@@ -128,7 +128,8 @@ mod tests {
 
     #[test]
     fn invalid_lines_are_removed_and_reported() {
-        let (now, age_max) = (FUTURE_MAX, 100);
+        let now = FUTURE_MAX;
+        let age_max = 100;
         let line = |time, text: &str| Record {
             time,
             text: text.to_owned(),

@@ -94,7 +94,8 @@ async fn read_batch(
     input: &mut BufReader<impl AsyncRead + Unpin>,
     permit: &mut MemoryPermit,
 ) -> io::Result<Vec<Frame>> {
-    let (mut frames, mut bytes) = (Vec::new(), 0);
+    let mut frames = Vec::new();
+    let mut bytes = 0;
     while !input.buffer().is_empty() && frames.len() < BATCH_MAX && bytes < BATCH_BYTES_MAX {
         let next = read(input, permit).await?;
         bytes += next.as_ref().map_or(0, |frame| frame.data.len());

@@ -200,7 +200,8 @@ impl Service {
     ) -> Result<(), Box<dyn Error>> {
         // The read is linearizable, so that the membership in the status is current.
         let logs = self.logs().await?;
-        let (status, date) = (self.status(), self.time());
+        let status = self.status();
+        let date = self.time();
         let current = (logs.last_line(), logs.policy);
         let may_expire = *at_startup.get_or_insert(current) != current || self.disk.is_full();
         let is_due = may_expire && !logs.expired(date, self.policy().keep.age).is_empty();

@@ -35,7 +35,8 @@ pub async fn metrics(State(service): State<Arc<Service>>) -> Scrape {
     let scrape = service.metrics.scrape();
     // The state is unavailable during a repair, when the other metrics matter most.
     if let Ok(logs) = service.local_logs().await {
-        let ((lines, bytes), streams) = (logs.size(), logs.labels().count() as u64);
+        let (lines, bytes) = logs.size();
+        let streams = logs.labels().count() as u64;
         scrape.gauge("lines", "Number of stored lines", lines);
         scrape.gauge("bytes", "Uncompressed size of the stored lines", bytes);
         scrape.gauge("streams", "Number of streams with stored lines", streams);

@@ -144,8 +144,10 @@ fn timestamps_are_read_without_lines() {
 
 #[test]
 fn snapshot_transfers_chunks_and_new_lines() {
-    let (disk, other) = (SimDisk::default(), SimDisk::default());
-    let (mut machine, mut behind) = (open(&disk), open(&other));
+    let disk = SimDisk::default();
+    let other = SimDisk::default();
+    let mut machine = open(&disk);
+    let mut behind = open(&other);
     push(&mut behind, 1, 10_000);
     commit(&mut behind, 1);
     for index in 1..4 {
@@ -205,8 +207,10 @@ fn deduplication_survives_restart_and_snapshot() {
     commit(&mut machine, 1);
     assert_eq!(chunks(&disk).len(), 1);
     drop(machine);
-    let (mut machine, mut other) = (open(&disk), open(&SimDisk::default()));
-    let (mut view, mut bytes) = (machine.snapshot().unwrap(), Vec::new());
+    let mut machine = open(&disk);
+    let mut other = open(&SimDisk::default());
+    let mut view = machine.snapshot().unwrap();
+    let mut bytes = Vec::new();
     view.write_to(&mut bytes)
         .expect("snapshot should be written");
     other

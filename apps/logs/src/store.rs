@@ -27,7 +27,8 @@ pub async fn store(
 ) -> Result<Option<Rejections>, HttpError> {
     service.disk.admit().map_err(HttpError::unavailable)?;
     service.catch_up().await.map_err(HttpError::unavailable)?;
-    let (bytes, own) = (body.len(), Arc::clone(service));
+    let bytes = body.len();
+    let own = Arc::clone(service);
     let prepared = service.decode(bytes, move || prepare(&own, &tenant, parse(&body)?));
     let (command, rejection) = prepared.await?;
     if let Some(command) = command {

@@ -203,7 +203,8 @@ mod tests {
 
     #[test]
     fn future_or_expired_timestamp_is_replaced() {
-        let (sent, original) = (1_797_825_600_000_000_000, "2026-12-21T04:00:00+00:00");
+        let sent = 1_797_825_600_000_000_000;
+        let original = "2026-12-21T04:00:00+00:00";
         for (date, cluster_time, expected) in [
             (sent + 5, 0, sent),
             (sent + 6, 0, sent + 6),

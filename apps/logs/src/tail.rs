@@ -45,14 +45,13 @@ pub async fn tail(
     params: Params,
 ) -> Result<Response, HttpError> {
     let times = params.times(service.time())?.start..TIME_MAX;
-    let (limit, encoding) = (params.limit()?, Encoding::of(&headers));
+    let limit = params.limit()?;
+    let encoding = Encoding::of(&headers);
     let new_lines = service.new_lines.subscribe();
     let select = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
         let query = params.query()?;
-        let (selects, has) = (
-            |labels: &_| query.selects(labels),
-            |line: &_| query.has(line),
-        );
+        let selects = |labels: &_| query.selects(labels);
+        let has = |line: &_| query.has(line);
         let lines = logs.select(times, true, limit, selects, has, is_canceled)?;
         Ok((query, lines, logs.last_line()))
     };
@@ -151,7 +150,8 @@ impl Tail {
     async fn send(&mut self, lines: Vec<Line>) -> Result<(), Stop> {
         let mut pending = lines.into_iter();
         while pending.len() > 0 {
-            let (query, encoding) = (Arc::clone(&self.query), self.encoding);
+            let query = Arc::clone(&self.query);
+            let encoding = self.encoding;
             let memory = self.service.memory.permit();
             let turn = self.service.tail_threads.acquire(&self.tenants);
             let slice = async move {
@@ -213,7 +213,9 @@ fn run_slice(
     encoding: Encoding,
     memory: MemoryPermit,
 ) -> Result<(Option<Bytes>, vec::IntoIter<Line>), HttpError> {
-    let (mut entries, mut bytes, mut count) = (Vec::new(), 0, 0);
+    let mut entries = Vec::new();
+    let mut bytes = 0;
+    let mut count = 0;
     let started_at = Instant::now();
     for line in lines.as_slice() {
         count += 1;

@@ -142,7 +142,8 @@ async fn multi_tenant_query_labels_each_stream() {
 #[tokio::test]
 async fn tenant_cannot_be_forged_with_a_label() {
     let client = Client::new();
-    let (now, forged) = (client.service.time(), json!({ "__tenant_id__": "b" }));
+    let now = client.service.time();
+    let forged = json!({ "__tenant_id__": "b" });
     let as_label = json!({ "stream": forged, "values": [[now.to_string(), "x"]] });
     let values = json!([[now.to_string(), "x", forged]]);
     let as_metadata = json!({ "stream": { "app": "x" }, "values": values });
@@ -159,7 +160,8 @@ async fn tenant_cannot_be_forged_with_a_label() {
 #[tokio::test]
 async fn invalid_pushes_are_rejected() {
     let client = Client::new();
-    let (now, too_long) = (client.service.time(), "x".repeat(151));
+    let now = client.service.time();
+    let too_long = "x".repeat(151);
     for tenant in ["", ".", "..", "a/b", "a b", "a%62", "a|", "a|b", &too_long] {
         let status = client.post_as(tenant, PUSH, &line("x", now, "x")).await;
         assert_eq!(status, 400, "{tenant}");

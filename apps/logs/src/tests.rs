@@ -89,7 +89,8 @@ fn lines_are_ordered_by_timestamp_then_arrival() {
         assert_eq!(read(&logs, 0..10, false, 2), ["one", "two"]);
         assert_eq!(read(&logs, 5..7, false, 9), ["one", "two"]);
         assert_eq!(read(&logs, 0..10, false, 0), [""; 0]);
-        let (start, end) = (7, 5);
+        let start = 7;
+        let end = 5;
         assert_eq!(read(&logs, start..end, false, 9), [""; 0]);
     }
 }

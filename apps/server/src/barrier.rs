@@ -68,7 +68,8 @@ mod tests {
     #[tokio::test]
     async fn read_does_not_join_a_confirmation_that_has_started() {
         let barrier = ReadBarrier::default();
-        let ((start, started), (finish, finished)) = (oneshot::channel(), oneshot::channel());
+        let (start, started) = oneshot::channel();
+        let (finish, finished) = oneshot::channel();
         let early = barrier.pass(async {
             start.send(()).unwrap();
             finished.await.unwrap()

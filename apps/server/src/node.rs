@@ -165,7 +165,8 @@ impl Node {
         ids: Vec<i64>,
         keeps_alive: bool,
     ) -> Result<Vec<LeaseTime>, Status> {
-        let (count, started_at) = (ids.len(), Instant::now());
+        let count = ids.len();
+        let started_at = Instant::now();
         let query = Bytes::from(LeaseQuery { ids, keeps_alive }.encode_to_vec());
         loop {
             let answer = self.replica.query_leader(query.clone()).await;

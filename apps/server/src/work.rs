@@ -195,9 +195,11 @@ mod tests {
     /// Enqueues one request for each origin, in order, and returns how many requests are served
     /// before the last request.
     async fn before_the_last(origins: Vec<Origin>) -> usize {
-        let (queue, order) = (Queue::new(1), Mutex::new(Vec::new()));
+        let queue = Queue::new(1);
+        let order = Mutex::new(Vec::new());
         let last = origins.len() - 1;
-        let (queue, order) = (&queue, &order);
+        let queue = &queue;
+        let order = &order;
         let clients = origins.into_iter().enumerate();
         join_all(clients.map(|(number, origin)| async move {
             let _turn = queue.turn(origin).await;

@@ -129,7 +129,8 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
         .during_startup(|| Service::start(&options.replica))
         .await;
     let service = service?;
-    let (has_auth, domain) = (!tokens.is_empty(), options.domain.clone());
+    let has_auth = !tokens.is_empty();
+    let domain = options.domain.clone();
     let mut web = options.web.clone();
     web.allow_host.extend(
         domain

@@ -201,7 +201,8 @@ impl Service {
         term: Option<u64>,
         receipts: Vec<Receipt>,
     ) -> Result<(), Failure> {
-        let (mut pages, mut staged) = (pages.peekable(), Progress::default());
+        let mut pages = pages.peekable();
+        let mut staged = Progress::default();
         let mut staging = None;
         let last = loop {
             let next: Vec<Page> = pages.by_ref().take(PAGES_MAX).collect::<Result<_, _>>()?;

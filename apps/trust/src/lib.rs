@@ -178,7 +178,8 @@ impl ServerCertVerifier for Verifier<WebPkiServerVerifier> {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let (usual, cleared) = (&self.usual, ca_flag::cleared(own));
+        let usual = &self.usual;
+        let cleared = ca_flag::cleared(own);
         let name = self.server_name.as_ref().unwrap_or(name);
         let verified =
             usual.verify_server_cert(&cleared, intermediates, name, ocsp_response, now)?;

@@ -44,7 +44,8 @@ fn main() -> ExitCode {
 }
 
 fn measure_failovers(group: &mut Group, report: &mut Report, rounds: u32) {
-    let (mut killed, mut paused) = (Vec::new(), Vec::new());
+    let mut killed = Vec::new();
+    let mut paused = Vec::new();
     for _ in 0..rounds {
         killed.push(gap(group, Fault::Kill));
         paused.push(gap(group, Fault::Pause));
@@ -99,7 +100,8 @@ fn gap(group: &mut Group, fault: Fault) -> f64 {
 fn paused_follower(group: &mut Group, report: &mut Report, options: &Options) {
     const TIME: Duration = Duration::from_secs(2);
     let clients = options.or("--clients", 64);
-    let (mut with_all, mut with_two) = (Vec::new(), Vec::new());
+    let mut with_all = Vec::new();
+    let mut with_two = Vec::new();
     for _ in 0..options.or("--rounds", 7) {
         group.settle();
         let leader = group.leader();

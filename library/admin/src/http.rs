@@ -77,7 +77,8 @@ impl Http {
         // The response or its body reports a failure of the connection.
         tokio::spawn(connection);
         let response = sender.send_request(request).await.map_err(lost)?;
-        let (status, body) = (response.status(), Body::new(response.into_body()));
+        let status = response.status();
+        let body = Body::new(response.into_body());
         if status == StatusCode::OK {
             return Ok(body);
         }

@@ -192,7 +192,8 @@ impl<M: RawStateMachine> Collector for StatusMetrics<M> {
     fn collect(&self) -> Vec<MetricFamily> {
         let proposals = proposal_counters().expect("options should be valid");
         if let Some(replica) = self.replica.upgrade() {
-            let (status, counts) = (replica.status(), replica.proposal_counts());
+            let status = replica.status();
+            let counts = replica.proposal_counts();
             for (gauge, (.., value)) in self.gauges.iter().zip(GAUGES) {
                 gauge.set(value(&status));
             }

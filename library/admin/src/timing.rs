@@ -11,7 +11,8 @@ use littleraft::config::Timing;
 ///
 /// Returns a message that describes the invalid value.
 pub fn check_cluster_timing(timing: Timing) -> Result<(), String> {
-    let (heartbeat, election) = (timing.heartbeat, timing.election);
+    let heartbeat = timing.heartbeat;
+    let election = timing.election;
     if heartbeat < Duration::from_millis(1) || heartbeat > Duration::from_secs(60) {
         return Err(format!(
             "heartbeat interval {heartbeat:?} is out of range (1ms to 60s); nothing was changed"

@@ -33,7 +33,8 @@ impl Archive {
         // If two callers race, only one of them can create the timeline with the next number. The
         // other caller retries, and then takes the new timeline's revision into account.
         loop {
-            let (timelines, mut highest) = (self.bucket.timelines()?, revision);
+            let timelines = self.bucket.timelines()?;
+            let mut highest = revision;
             if let Some(origin) = &origin {
                 self.check_first(origin, &timelines)?;
             }

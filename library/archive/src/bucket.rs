@@ -69,7 +69,8 @@ pub(crate) struct Bucket {
 impl Bucket {
     pub fn new(store: Arc<dyn ObjectStore>, url: &str, directory: Option<PathBuf>) -> Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let (handle, end) = (runtime.handle().clone(), CancellationToken::new());
+        let handle = runtime.handle().clone();
+        let end = CancellationToken::new();
         let running = end.clone().drop_guard();
         let thread = std::thread::Builder::new().name("archive-store".into());
         thread.spawn(move || {
@@ -293,7 +294,8 @@ impl Bucket {
             timeouts.retry = Duration::ZERO;
         }
         let requests = inputs.into_iter().map(|input| {
-            let (store, bucket) = (self.store.clone(), self.clone());
+            let store = self.store.clone();
+            let bucket = self.clone();
             timeouts.run(
                 move || request(store.clone(), timeouts, input.clone()),
                 move |reason| bucket.warn_of_retry(reason),
@@ -308,13 +310,15 @@ impl Bucket {
         let mut warned_at = (self.warned_at.lock()).unwrap_or_else(PoisonError::into_inner);
         if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             *warned_at = Some(Instant::now());
-            let (error, limit) = (self.failed(reason), self.timeouts.retry);
+            let error = self.failed(reason);
+            let limit = self.timeouts.retry;
             tracing::warn!("retrying for up to {limit:?}: {error}");
         }
     }
 
     fn failed(&self, reason: &str) -> ArchiveError {
-        let (url, reason) = (self.url.to_string(), reason.into());
+        let url = self.url.to_string();
+        let reason = reason.into();
         ArchiveError::Store { url, reason }
     }
 }

@@ -66,7 +66,8 @@ impl Bucket {
     /// Returns all original and merged segments, and their total size. As in
     /// [`log_of_hour`](Self::log_of_hour), the originals are listed first.
     pub fn log(&self, timeline: TimelineId) -> Result<(Vec<LogObject>, u64)> {
-        let (mut objects, mut bytes) = (Vec::new(), 0);
+        let mut objects = Vec::new();
+        let mut bytes = 0;
         let mut add = |listed: Vec<ObjectMeta>, parse: fn(&str) -> Option<LogObject>| {
             bytes += listed.iter().map(|object| object.size).sum::<u64>();
             objects.extend(parsed(&listed, parse));
@@ -115,7 +116,8 @@ impl Bucket {
     /// Merging frees the names of old segments, so the conditional write alone would let a writer
     /// that was paused for minutes fork the chain.
     pub fn append(&self, segment: &Segment, now: impl FnOnce() -> u64) -> Result<bool> {
-        let (timeline, name) = (segment.end.timeline.id, segment.end.name);
+        let timeline = segment.end.timeline.id;
+        let name = segment.end.name;
         if !self.create(&name.path(timeline), segment)? {
             return Ok(false);
         }

@@ -67,7 +67,8 @@ impl<'a> Chain<'a> {
         if self.hour != Some(self.expected.hour()) {
             self.list(&[])?;
         }
-        let (mut unusable, mut failure) = (Vec::new(), None);
+        let mut unusable = Vec::new();
+        let mut failure = None;
         while let Some((object, segment)) = self.fetcher.next()?
             && object.contains(self.expected)
         {
@@ -89,7 +90,8 @@ impl<'a> Chain<'a> {
     }
 
     fn list(&mut self, unusable: &[LogObject]) -> Result<()> {
-        let (bucket, timeline) = (self.fetcher.bucket, self.fetcher.timeline);
+        let bucket = self.fetcher.bucket;
+        let timeline = self.fetcher.timeline;
         let hour = self.hour.insert(self.expected.hour());
         let mut objects = bucket.log_of_hour(timeline, hour)?;
         objects.retain(|object| object.last >= self.expected.number && !unusable.contains(object));

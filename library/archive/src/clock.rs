@@ -29,7 +29,9 @@ impl ClockSample {
     /// Reads both clocks, and retries if the thread was preempted between the two readings.
     pub fn read(cluster: impl Fn() -> u64, wall: fn() -> SystemTime) -> Self {
         loop {
-            let (before, cluster, wall) = (nanos(wall()), cluster(), nanos(wall()));
+            let before = nanos(wall());
+            let cluster = cluster();
+            let wall = nanos(wall());
             if wall.abs_diff(before) < SETTLED / 2 {
                 return Self { cluster, wall };
             }
@@ -171,9 +173,12 @@ impl WallClock {
     /// Finds the cluster time in `first..=last` at which the wall clock showed `time`.
     pub(crate) fn find(&self, time: SystemTime, first: u64, last: u64) -> Translation {
         let wall = nanos(time);
-        let (mut exact, mut uncertain, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
+        let mut exact = Vec::new();
+        let mut uncertain = Vec::new();
+        let mut skipped = Vec::new();
         for pair in self.between(first, last).windows(2) {
-            let (from, to) = (pair[0], pair[1]);
+            let from = pair[0];
+            let to = pair[1];
             let is_between = (from.wall..=to.wall).contains(&wall);
             let either_offset = [from.cluster_at(wall), to.cluster_at(wall)];
             if is_steady(from, to) {
@@ -221,7 +226,8 @@ impl WallClock {
 
 /// Returns whether both clocks ran at about the same rate between two samples.
 fn is_steady(from: ClockSample, to: ClockSample) -> bool {
-    let (drift, elapsed) = (from.drift(to), to.cluster.saturating_sub(from.cluster));
+    let drift = from.drift(to);
+    let elapsed = to.cluster.saturating_sub(from.cluster);
     drift < STEP && drift <= elapsed / 2 + SETTLED
 }
 
@@ -267,7 +273,8 @@ mod tests {
         /// Advances the clocks, and returns the readings.
         fn run(&mut self, seconds: u64) -> Vec<ClockSample> {
             let tick = |_| {
-                let (wall, cluster) = (self.now.wall + TICK, self.now.cluster + TICK);
+                let wall = self.now.wall + TICK;
+                let cluster = self.now.cluster + TICK;
                 let cluster = wall.clamp(cluster - TICK / 10, cluster + TICK / 10);
                 self.now = ClockSample { cluster, wall };
                 let samples = self.recorder.observe(self.now);

@@ -211,7 +211,8 @@ pub enum ArchiveError {
 
 impl ArchiveError {
     pub(crate) fn corrupt(object: &str, what: impl Into<String>) -> Self {
-        let (object, what) = (object.into(), what.into());
+        let object = object.into();
+        let what = what.into();
         Self::Corrupt { object, what }
     }
 
@@ -220,7 +221,8 @@ impl ArchiveError {
     }
 
     pub(crate) fn unreadable(object: &str, reason: impl ToString) -> Self {
-        let (object, reason) = (object.into(), reason.to_string());
+        let object = object.into();
+        let reason = reason.to_string();
         Self::Unreadable { object, reason }
     }
 }

@@ -136,7 +136,8 @@ impl SegmentName {
 
     pub fn parse(file: &str) -> Option<Self> {
         let (from, number) = file.split_once('_')?;
-        let (from, number) = (time(from)?, number.parse().ok()?);
+        let from = time(from)?;
+        let number = number.parse().ok()?;
         Some(Self { number, from })
     }
 }
@@ -147,7 +148,8 @@ impl LogObject {
         if !self.is_merged {
             return first.path(timeline);
         }
-        let (dir, from) = (timeline.merged(), calendar(first.from).format(TIME));
+        let dir = timeline.merged();
+        let from = calendar(first.from).format(TIME);
         format!("{dir}/{}/{from}_{}_{last}", first.hour(), first.number)
     }
 
@@ -157,7 +159,8 @@ impl LogObject {
 
     pub fn parse_merged(file: &str) -> Option<Self> {
         let (first, last) = file.rsplit_once('_')?;
-        let (first, last) = (SegmentName::parse(first)?, last.parse().ok()?);
+        let first = SegmentName::parse(first)?;
+        let last = last.parse().ok()?;
         (first.number <= last).then_some(Self {
             last,
             is_merged: true,
@@ -182,7 +185,8 @@ impl From<SegmentName> for LogObject {
 
 impl SnapshotName {
     pub fn path(self, timeline: TimelineId) -> String {
-        let (dir, time) = (timeline.snapshots(), calendar(self.time).format(TIME));
+        let dir = timeline.snapshots();
+        let time = calendar(self.time).format(TIME);
         let suffix = if self.is_inherited { INHERITED } else { "" };
         format!("{dir}/{time}_{}_{}{suffix}", self.segment, self.revision)
     }
@@ -207,7 +211,8 @@ impl ClockSample {
 
     pub fn parse(file: &str) -> Option<Self> {
         let (cluster, wall) = file.split_once('_')?;
-        let (cluster, wall) = (time(cluster)?, time(wall)?);
+        let cluster = time(cluster)?;
+        let wall = time(wall)?;
         Some(Self { cluster, wall })
     }
 }

@@ -58,7 +58,8 @@ impl Timeouts {
         request: impl Fn() -> F,
         retrying: impl Fn(&str),
     ) -> Result<T, String> {
-        let (mut failed_at, mut backoff) = (None, Backoff::new(BACKOFF_MIN, BACKOFF_MAX));
+        let mut failed_at = None;
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         loop {
             // Suppress logging, because `object_store` logs each of its own retries. Also catch
             // panics, because `object_store` panics if credentials are not valid in an HTTP header,

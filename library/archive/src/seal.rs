@@ -117,7 +117,8 @@ pub(crate) fn unseal(key: Option<&Key>, name: &str, object: &[u8]) -> Result<Byt
 
 fn decrypt(key: &Key, name: &str, sealed: &[u8]) -> Option<Vec<u8>> {
     let (salt, encrypted) = sealed.split_at_checked(SALT_BYTES)?;
-    let ((key, nonce), mut packed) = (key.for_object(salt, name), encrypted.to_vec());
+    let (key, nonce) = key.for_object(salt, name);
+    let mut packed = encrypted.to_vec();
     let length = key
         .open_in_place(nonce, Aad::empty(), &mut packed)
         .ok()?
@@ -174,7 +175,8 @@ mod tests {
 
     #[test]
     fn decryption_requires_matching_key_and_name() {
-        let (key, other) = (Key::new(&[1; 32]), Key::new(&[2; 32]));
+        let key = Key::new(&[1; 32]);
+        let other = Key::new(&[2; 32]);
         let object = seal(key.as_ref(), "name", CONTENT).expect("sealing should succeed");
         let plain = seal(None, "name", CONTENT).expect("sealing should succeed");
         let shows = |object: &[u8]| object.windows(6).any(|window| window == b"secret");

@@ -57,10 +57,8 @@ impl fmt::Display for TimelineSummary {
             snapshots,
             ..
         } = self;
-        let (size, s) = (
-            self.bytes as f64 / 1e6,
-            if *snapshots == 1 { "" } else { "s" },
-        );
+        let size = self.bytes as f64 / 1e6;
+        let s = if *snapshots == 1 { "" } else { "s" };
         writeln!(
             f,
             "timeline {id} of cluster {cluster:x}: {snapshots} snapshot{s}, {size:.3} MB"
@@ -97,7 +95,8 @@ impl fmt::Display for TimelineSummary {
             }
         }
         for &(from, to) in &self.clock_jumps {
-            let (from, to) = (Utc(from), Utc(to));
+            let from = Utc(from);
+            let to = Utc(to);
             writeln!(f, "  the leader's clock jumped from {from} to {to}")?;
         }
         Ok(())

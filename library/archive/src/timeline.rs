@@ -111,7 +111,8 @@ impl Bucket {
             }
             read => read,
         };
-        let (mut timelines, mut corrupt) = (Vec::new(), Vec::new());
+        let mut timelines = Vec::new();
+        let mut corrupt = Vec::new();
         for number in numbers {
             match read(number) {
                 Err(error @ ArchiveError::Corrupt { .. }) => corrupt.push((number, error)),

@@ -91,7 +91,8 @@ fn cloud(url: &Url) -> Result<Box<dyn ObjectStore>, Box<dyn Error>> {
         ..RetryConfig::default()
     };
     // The client's timeout is the same for all object sizes, so `request.rs` has its own.
-    let (timeout, never) = (ClientConfigKey::Timeout, "1day");
+    let timeout = ClientConfigKey::Timeout;
+    let never = "1day";
     ensure_crypto_provider()?;
     Ok(match (url.scheme(), url.host_str().is_some_and(is_name)) {
         ("s3", true) => {

@@ -98,7 +98,8 @@ impl Archive {
 
 impl Bucket {
     fn verify_timeline(&self, timeline: &Timeline) -> Result<Findings> {
-        let (id, mut findings) = (timeline.id, Findings::default());
+        let id = timeline.id;
+        let mut findings = Findings::default();
         findings.intact(Location::Record, self.read::<Timeline>(&timeline.path()))?;
         for name in self.snapshots(id)? {
             findings.intact(Location::Snapshot(name), self.verify_snapshot(id, name))?;
@@ -197,7 +198,8 @@ impl Bucket {
             findings.add(Location::Segments(last), error);
         };
         for run in runs(self.log(timeline)?.0) {
-            let (first, end) = (run[0].first.number, run[run.len() - 1]);
+            let first = run[0].first.number;
+            let end = run[run.len() - 1];
             if expected < first {
                 report(expected, first - 1);
             }

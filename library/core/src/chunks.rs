@@ -121,7 +121,8 @@ impl Chunks {
     /// returned in full are shared, and only the remaining entries are copied.
     pub fn share(&mut self, first: u64, last: u64, max_bytes: usize) -> Vec<Arc<[Entry]>> {
         self.close();
-        let (mut next, mut bytes_left) = (first, max_bytes);
+        let mut next = first;
+        let mut bytes_left = max_bytes;
         let mut shared = Vec::new();
         for chunk in self.chunks.range(self.find(first)..) {
             if chunk.begin != next || chunk.end() > last || chunk.bytes > bytes_left {

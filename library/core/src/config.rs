@@ -160,7 +160,8 @@ pub struct ConfigError(pub(crate) Timing);
 
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (heartbeat, election) = (self.0.heartbeat, self.0.election);
+        let heartbeat = self.0.heartbeat;
+        let election = self.0.election;
         write!(
             f,
             "heartbeat {heartbeat:?} with election timeout {election:?}: the heartbeat must be \

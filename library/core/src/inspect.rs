@@ -243,8 +243,10 @@ impl Raft {
     /// Panics if an invariant is violated.
     pub fn check_invariants(&self) {
         let common = &self.common;
-        let (base, last) = (common.log.base().index, common.log.last().index);
-        let (committed, durable) = (common.commit_index, common.log.durable());
+        let base = common.log.base().index;
+        let last = common.log.last().index;
+        let committed = common.commit_index;
+        let durable = common.log.durable();
         let applied = common.last_applied;
         assert!(base <= committed, "base {base} > committed {committed}");
         assert!(committed <= last, "committed {committed} > last {last}");
@@ -257,7 +259,8 @@ impl Raft {
         if let ServerState::Leader(leader) = &self.state {
             assert_eq!(common.leader, Some(common.config.id));
             for (id, peer) in &leader.peers {
-                let (matched, next) = (peer.match_index, peer.next_index);
+                let matched = peer.match_index;
+                let next = peer.next_index;
                 assert!(
                     matched < next,
                     "match index {matched} >= next index {next} of {id:?}"

@@ -60,7 +60,8 @@ impl Restored {
 
 impl Log {
     pub(crate) fn new(restored: Restored) -> Self {
-        let (base, last) = (restored.base, restored.last);
+        let base = restored.base;
+        let last = restored.last;
         let mut cache = Chunks::default();
         cache.push_chunk(restored.tail.into());
         let mut log = Self {
@@ -180,7 +181,8 @@ impl Log {
     }
 
     fn advance_last(&mut self, entry: &Entry) {
-        let (LogId { index, term }, last) = (entry.position, self.last());
+        let LogId { index, term } = entry.position;
+        let last = self.last();
         assert!(
             index == last.index + 1,
             "entry {index} does not follow {last}"

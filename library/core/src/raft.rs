@@ -231,7 +231,8 @@ impl Raft {
             Body::RequestVote(_) => self.notify_if_removed(from),
             // A reply is not measured if a leader was elected without waiting for it.
             Body::RequestVoteReply(reply) if common.leader.is_none() => {
-                let (timing, now) = (common.config.timing, common.now.monotonic);
+                let timing = common.config.timing;
+                let now = common.now.monotonic;
                 common.timeouts.measure_vote(timing, now, reply.sent);
             }
             &Body::Removed {
@@ -301,7 +302,9 @@ impl Raft {
 
     /// Emits an event if the term, the leader or the server state has changed.
     fn report_leadership(&mut self) {
-        let (term, leader, state) = (self.term(), self.common.leader_id(), self.state());
+        let term = self.term();
+        let leader = self.common.leader_id();
+        let state = self.state();
         if self.reported.replace((term, leader, state)) != Some((term, leader, state)) {
             self.common.report(RaftEvent::Leadership {
                 term,

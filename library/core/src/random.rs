@@ -10,10 +10,8 @@ impl Random {
     /// Mixes the replica id and process id into the seed, so that replicas with the same
     /// seed get different timeouts.
     pub(crate) fn new(config: &Config) -> Self {
-        let (id, process) = (
-            config.id.replica.0.rotate_left(32),
-            config.process.rotate_left(16),
-        );
+        let id = config.id.replica.0.rotate_left(32);
+        let process = config.process.rotate_left(16);
         Self(config.seed ^ id ^ process)
     }
 

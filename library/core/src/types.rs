@@ -81,7 +81,8 @@ impl MemberId {
 ///
 /// ```
 /// # use littleraft_core::LogId;
-/// let (longer, newer) = (LogId::new(9, 1), LogId::new(3, 2));
+/// let longer = LogId::new(9, 1);
+/// let newer = LogId::new(3, 2);
 /// assert!(newer > longer);
 /// assert_eq!(newer.to_string(), "3@2");
 /// ```

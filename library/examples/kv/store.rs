@@ -139,10 +139,8 @@ impl raw::DurableStateMachine for Store {
 
 impl raw::Snapshot for View {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
-        let (table, mut out) = (
-            self.0.open_table(KEYS).map_err(failed)?,
-            BufWriter::new(out),
-        );
+        let table = self.0.open_table(KEYS).map_err(failed)?;
+        let mut out = BufWriter::new(out);
         for pair in table.iter().map_err(failed)? {
             let (key, value) = pair.map_err(failed)?;
             serde_json::to_writer(&mut out, &(key.value(), value.value()))?;

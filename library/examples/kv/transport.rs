@@ -44,9 +44,11 @@ impl littleraft::transport::Cluster for Http {
 
     fn send(&self, address: &str, message: Box<Message>) {
         let (inbox, runtime) = self.started.as_ref().expect("transport should be started");
-        let (class, mut queues) = (message.class(), self.queues.lock().expect("not poisoned"));
+        let class = message.class();
+        let mut queues = self.queues.lock().expect("not poisoned");
         let queue = queues.entry((address.into(), class)).or_insert_with(|| {
-            let ((queue, queued), inbox) = (mpsc::channel(256), inbox.clone());
+            let (queue, queued) = mpsc::channel(256);
+            let inbox = inbox.clone();
             let address = address.to_owned();
             runtime.spawn(async move {
                 tokio::select! {
@@ -67,7 +69,8 @@ impl littleraft::transport::Cluster for Http {
 
 /// Sends the queued messages, until the transport is dropped.
 async fn send_batches(address: &str, mut queued: mpsc::Receiver<Message>, inbox: &Inbox) {
-    let (mut connector, mut batch) = (HttpConnector::new(), Vec::new());
+    let mut connector = HttpConnector::new();
+    let mut batch = Vec::new();
     connector.set_nodelay(true);
     let client = Client::builder(TokioExecutor::new()).build(connector);
     while queued.recv_many(&mut batch, BATCH).await > 0 {

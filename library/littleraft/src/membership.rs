@@ -277,7 +277,8 @@ impl MemberRules {
     pub(crate) fn check(&self, id: ReplicaId, members: &mut [Member]) -> Result<(), StartError> {
         members.sort_by_key(|member| member.id);
         for (at, Member { id, address, .. }) in members.iter().enumerate() {
-            let (id, mut others) = (*id, members[..at].iter());
+            let id = *id;
+            let mut others = members[..at].iter();
             if id.0 == 0 || others.clone().any(|other| other.id == id) {
                 return Err(StartError::Config(format!(
                     "member id {id} is zero or appears twice; each replica needs a unique, \

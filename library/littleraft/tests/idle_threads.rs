@@ -15,7 +15,8 @@ fn threads() -> usize {
 
 #[test]
 fn idle_replica_of_three_has_twelve_threads() {
-    let (dir, members) = (Dir::new("idle-threads"), members(3));
+    let dir = Dir::new("idle-threads");
+    let members = members(3);
     let before = threads();
     let start = |id: u64| {
         Replica::builder(id)

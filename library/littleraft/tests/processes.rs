@@ -69,7 +69,8 @@ fn acknowledged_writes_survive_killed_processes() {
     if let Ok(settings) = env::var(REPLICA) {
         return run_replica(&settings);
     }
-    let (_watchdog, dir) = (Watchdog::new(), Dir::new("processes"));
+    let _watchdog = Watchdog::new();
+    let dir = Dir::new("processes");
     std::fs::create_dir(&dir.0).expect("directory should be created");
     let addresses = Vec::from_iter(members(3).into_iter().map(|(_, address)| address));
     let start = |index: usize| Some(Process::start(index + 1, &addresses, &dir));

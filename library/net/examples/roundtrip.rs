@@ -71,7 +71,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut raw = raw_pair()?;
     let listeners = [1, 2].map(|_| Tcp::bind("127.0.0.1:0", Options::default()));
     let [one, two] = listeners;
-    let (one, two) = (one?, two?);
+    let one = one?;
+    let two = two?;
     let [first, second] = [&one, &two].map(|listener| listener.local_addr().to_string());
     let (over, is_over) = mpsc::sync_channel(1);
     let players = [player(second, Some(over)), player(first, None)];
@@ -91,7 +92,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         term: 1,
         body: Body::Forward(forward),
     };
-    let (mut raw_times, mut message_times) = (Vec::new(), Vec::new());
+    let mut raw_times = Vec::new();
+    let mut message_times = Vec::new();
     let mut bytes = [0; 64];
     for _ in 0..ROUNDS {
         let begin = Instant::now();
@@ -112,7 +114,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         is_over.recv_timeout(Duration::from_secs(30))?;
         message_times.push(begin.elapsed());
     }
-    let (raw, message) = (median(raw_times), median(message_times));
+    let raw = median(raw_times);
+    let message = median(message_times);
     println!("raw 64 bytes:    {raw:.2} us per round trip");
     println!(
         "64-byte message: {message:.2} us per round trip, {:.2} times raw",

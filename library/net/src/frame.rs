@@ -74,9 +74,11 @@ impl<R: Read> Frames<R> {
             return Ok(None);
         }
         let mut header = &header[..];
-        let (length, expected) = (header.get_u32_le() as usize, header.get_u32_le());
+        let length = header.get_u32_le() as usize;
+        let expected = header.get_u32_le();
         if length > self.limit {
-            let (bytes, limit) = (length, self.limit);
+            let bytes = length;
+            let limit = self.limit;
             return Err(Reason::TooBig { bytes, limit });
         }
         let mut payload = Vec::new();

@@ -150,7 +150,8 @@ fn with_checksum(magic: [u8; 4], version: u16, body: &[u8]) -> Bytes {
 
 fn decode_head(magic: [u8; 4], head: [u8; HEAD_BYTES]) -> Result<(u16, usize), Reason> {
     let mut rest = &head[4..];
-    let (version, length) = (rest.get_u16_le(), usize::from(rest.get_u16_le()));
+    let version = rest.get_u16_le();
+    let length = usize::from(rest.get_u16_le());
     if head[..4] != magic || length > BODY_BYTES_MAX {
         return Err(Reason::Foreign);
     }

@@ -27,7 +27,8 @@ const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
 /// Runs until the link is stopped.
 pub(crate) fn run(link: &Link, shared: &Shared) {
-    let (mut backoff, mut next_dial) = (Duration::ZERO, Instant::now());
+    let mut backoff = Duration::ZERO;
+    let mut next_dial = Instant::now();
     let mut last_endpoint = None;
     let mut name_check = NameCheck::new();
     let mut replacement = None;

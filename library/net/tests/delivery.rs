@@ -55,7 +55,8 @@ fn per_thread_order_is_preserved_under_load() {
     let (one, two) = pair(options);
     let senders: Vec<_> = (0..THREADS)
         .map(|thread| {
-            let (tcp, address) = (one.tcp.clone(), two.address.clone());
+            let tcp = one.tcp.clone();
+            let address = two.address.clone();
             thread::spawn(move || {
                 for count in 0..EACH {
                     let number = thread * EACH + count;
@@ -110,18 +111,17 @@ fn full_queue_drops_appends_and_reports_peer() {
         }
         fn unreachable(&self, _: &str, _: &io::Error) {}
     }
-    let (one, two) = (
-        listen_with(Options {
-            max_queue_bytes: 1 << 20,
-            stall_timeout: NEVER,
-            ..Options::default()
-        }),
-        listen(),
-    );
+    let one = listen_with(Options {
+        max_queue_bytes: 1 << 20,
+        stall_timeout: NEVER,
+        ..Options::default()
+    });
+    let two = listen();
     let stuck = Arc::new(Stuck(std::sync::Mutex::new(())));
     let held = stuck.0.lock().unwrap();
     let two = two.start(stuck.clone()).unwrap();
-    let (one, second) = (start(one), two.local_addr().to_string());
+    let one = start(one);
+    let second = two.local_addr().to_string();
     for number in 0..400 {
         one.send(&second, append(1, 2, number, vec![0; 100_000].into()));
     }
@@ -267,7 +267,8 @@ fn urgent_overtakes(big: impl Fn(u64, Bytes) -> Message) {
         stall_timeout: NEVER,
         ..Options::default()
     };
-    let (one, two) = (listen_with(options), listen());
+    let one = listen_with(options);
+    let two = listen();
     let recorder = Arc::new(Recorder::default());
     let gate = Arc::new(Gate(recorder.clone()));
     let second = address(&two);

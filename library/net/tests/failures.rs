@@ -43,7 +43,8 @@ fn pair_with_proxy() -> (End, End, Arc<AtomicUsize>) {
 }
 
 fn forward(mut from: TcpStream, mut to: TcpStream, epoch: Arc<AtomicUsize>) {
-    let (opened_in, mut buffer) = (epoch.load(SeqCst), [0; 10 << 10]);
+    let opened_in = epoch.load(SeqCst);
+    let mut buffer = [0; 10 << 10];
     thread::spawn(move || {
         while let Ok(count @ 1..) = from.read(&mut buffer) {
             if epoch.load(SeqCst) == opened_in && to.write_all(&buffer[..count]).is_err() {

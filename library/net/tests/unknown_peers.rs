@@ -83,7 +83,8 @@ fn host_with(change: fn(&mut Options)) -> (End, End) {
         ..Options::default()
     };
     change(&mut options);
-    let (two, three) = (listen_with(options), listen());
+    let two = listen_with(options);
+    let three = listen();
     let two = start(two);
     let three = start(three);
     (two, three)

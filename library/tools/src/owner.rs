@@ -16,7 +16,8 @@ pub fn preserve_owner<T, E: From<io::Error>>(
 ) -> Result<T, E> {
     #[cfg(unix)]
     if let Some(tree) = unix::Tree::of(dir) {
-        let (result, changed) = (work(), tree.take_from_root());
+        let result = work();
+        let changed = tree.take_from_root();
         return result.and_then(|value| Ok(changed.map(|()| value)?));
     }
     let _ = dir;

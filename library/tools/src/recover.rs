@@ -231,7 +231,8 @@ struct LockedDirectory {
 
 impl LockedDirectory {
     fn read(env: RecoveryEnv, dir: &Path) -> Result<Self, RecoverError> {
-        let (dir, disk) = (dir.to_path_buf(), env.disk.clone());
+        let dir = dir.to_path_buf();
+        let disk = env.disk.clone();
         let read = littleraft_wal::OfflineWal::read(disk, &dir, Options::default())?;
         let Some(log) = read.filter(|log| log.identity().cluster != 0) else {
             return Err(RecoverError::NoReplica { dir });
@@ -272,7 +273,8 @@ impl LockedDirectory {
     }
 
     fn own(&self) -> Result<Member, RecoverError> {
-        let (id, membership) = (self.survivor.replica, &self.survivor.membership);
+        let id = self.survivor.replica;
+        let membership = &self.survivor.membership;
         match membership.member(id) {
             Some(member) if member.witness => Err(RecoverError::Witness {
                 replica: id,
@@ -301,7 +303,8 @@ impl LockedDirectory {
 
     /// Accepts a repeated recovery, and rejects the only voter of any other cluster.
     fn confirm(self, member: Member) -> Result<Recovered, RecoverError> {
-        let (survivor, dir) = (self.survivor, self.dir);
+        let survivor = self.survivor;
+        let dir = self.dir;
         if survivor.membership.settings_hash != recovered_hash(survivor.cluster) {
             let replica = member.id;
             return Err(RecoverError::Alone { replica, dir });
@@ -328,7 +331,8 @@ impl LockedDirectory {
                 snapshot.index >= begins_at.index && snapshot.index > at.index
             })
         };
-        let (applied, last) = (recovery.applied_index, self.survivor.last);
+        let applied = recovery.applied_index;
+        let last = self.survivor.last;
         match recovery.machine_at {
             _ if applied > last.index => Err(RecoverError::StateMachineAhead { applied, last }),
             Some(at) if !is_in_log(at) && !is_replaced(at) => {

@@ -72,7 +72,8 @@ impl<M: RawStateMachine> Replay<M> {
     /// Fails if the entry is out of order, is corrupt, or cannot be decoded. The state machine
     /// must not be used afterwards.
     pub fn apply(&mut self, entry: &Entry) -> io::Result<()> {
-        let (at, next) = (self.position(), entry.position);
+        let at = self.position();
+        let next = entry.position;
         if Some(next.index) != at.index.checked_add(1) {
             let text = format!("the entry at {next} does not follow the entry at {at}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));

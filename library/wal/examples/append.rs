@@ -22,13 +22,16 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     let dir = PathBuf::from(arguments.next().ok_or("missing directory argument")?);
     let count: u64 = arguments.next().map_or(Ok(1000), |count| count.parse())?;
-    let (mut log, mut bare) = (Log::open(&dir)?, Bare::open(&dir.join("bare"), count)?);
-    let (mut appends, mut writes) = (Vec::new(), Vec::new());
+    let mut log = Log::open(&dir)?;
+    let mut bare = Bare::open(&dir.join("bare"), count)?;
+    let mut appends = Vec::new();
+    let mut writes = Vec::new();
     for index in 1..=count {
         appends.push(timed(|| log.append(index))?);
         writes.push(timed(|| bare.append())?);
     }
-    let (append, write) = (median(appends), median(writes));
+    let append = median(appends);
+    let write = median(writes);
     println!("append {append:?}, plain write and fsync {write:?}");
     Ok(())
 }

@@ -63,7 +63,8 @@ fn encode_write(write: &Write, body: usize, out: &mut BytesMut) -> Vec<Run> {
     for entry in write.entries.iter() {
         let begin = out.len();
         encode_entry(entry, out);
-        let (offset, bytes) = (begin - body, out.len() - begin);
+        let offset = begin - body;
+        let bytes = out.len() - begin;
         extend(&mut runs, entry.position.index, offset, bytes);
     }
     runs
@@ -105,7 +106,8 @@ pub(crate) fn decode_entry(input: &mut Bytes) -> Option<Entry> {
     if input.len() < FRAME_BYTES {
         return None;
     }
-    let (length, checksum) = (input.get_u32_le() as usize, input.get_u32_le());
+    let length = input.get_u32_le() as usize;
+    let checksum = input.get_u32_le();
     if input.len() < length {
         return None;
     }
@@ -143,7 +145,8 @@ pub(crate) fn decode_body(mut input: Bytes) -> Result<Body, DecodeError> {
 /// Decodes a write from the front of `input`, which is the remainder of a body of `total` bytes.
 fn decode_write(input: &mut Bytes, total: usize) -> Result<(Write, Vec<Run>), DecodeError> {
     let header: WriteHeader = Codec::decode(input)?;
-    let (mut entries, mut runs) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut runs = Vec::new();
     for _ in 0..header.entry_count {
         let offset = total - input.len();
         let invalid = || DecodeError::Invalid("an entry does not match its checksum".into());

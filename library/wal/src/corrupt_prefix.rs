@@ -33,7 +33,8 @@ pub fn drop_corrupt_prefix(
 ) -> Result<bool, OpenError> {
     let _lock = lock(disk, dir)?;
     let mut manifest = Manifest::load(disk, dir, directory_id)?;
-    let (listed, failed) = (manifest.listed(), |error| OpenError::io(dir, error));
+    let listed = manifest.listed();
+    let failed = |error| OpenError::io(dir, error);
     let next = listed.last + 1;
     if disk
         .list(dir)

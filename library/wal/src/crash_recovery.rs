@@ -168,7 +168,10 @@ fn read_segments(
         None => unreachable!("the manifest lists at least one segment"),
     };
     let used = require_headers(used)?;
-    let (mut held, mut end, mut spare, mut torn) = (Vec::new(), None, newest, None);
+    let mut held = Vec::new();
+    let mut end = None;
+    let mut spare = newest;
+    let mut torn = None;
     let mut must_roll = false;
     for (place, (segment, header)) in used.iter().enumerate() {
         let stop = used.get(place + 1).map(|(_, next)| next.previous_end);
@@ -366,7 +369,8 @@ impl Scan {
         if oldest && self.skipped_bytes > 0 {
             offset = self.skip_corruption(&mut window)?;
         }
-        let (mut newest, mut torn) = (None, false);
+        let mut newest = None;
+        let mut torn = false;
         while stop.is_none_or(|stop| offset < stop) {
             let Some((identity, body)) = self.next_batch(&mut window, offset)? else {
                 torn = self.is_torn(&mut window, offset, stop.is_some(), oldest)?;

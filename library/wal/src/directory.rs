@@ -112,7 +112,8 @@ pub(crate) fn remove_leftovers(
     shared: &Shared,
     manifest: &Manifest,
 ) -> Result<Vec<PathBuf>, OpenError> {
-    let (disk, dir) = (&*shared.disk, &shared.dir);
+    let disk = &*shared.disk;
+    let dir = &shared.dir;
     let listed = manifest.listed();
     let mut recycled = Vec::new();
     for name in disk.list(dir).map_err(|error| OpenError::io(dir, error))? {

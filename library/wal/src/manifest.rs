@@ -87,7 +87,8 @@ impl Manifest {
             generation: 0,
             listed,
         };
-        let (path, mut bytes) = (dir.join(NAME), slot.to_record());
+        let path = dir.join(NAME);
+        let mut bytes = slot.to_record();
         bytes.resize(2 * SLOT_BYTES, 0);
         disk.replace_file(&path, &bytes)
             .map_err(|error| OpenError::io(&path, error))

@@ -105,7 +105,8 @@ impl OfflineWal {
     ) -> Result<Self, OpenError> {
         let manifest = Manifest::load(&*disk, dir, directory_id)?;
         let found = recover(&*disk, dir, directory_id, manifest.listed())?;
-        let (identity, torn) = (found.identity, found.torn.clone());
+        let identity = found.identity;
+        let torn = found.torn.clone();
         let newest_batch = found.newest_batch.clone();
         let wal = Wal::new(disk, dir, options, manifest, lock, found);
         Ok(Self {
@@ -136,7 +137,8 @@ impl OfflineWal {
 
     /// Returns the snapshots, for reading.
     pub fn snapshots(&self) -> SnapshotStore {
-        let (disk, dir) = (self.wal.shared.disk.clone(), self.wal.snapshots_dir());
+        let disk = self.wal.shared.disk.clone();
+        let dir = self.wal.snapshots_dir();
         SnapshotStore::existing(disk, &dir, self.identity().directory_id)
     }
 
@@ -160,7 +162,8 @@ impl OfflineWal {
     /// A killed process can leave its last write in the page cache, where the data is readable but
     /// not durable. After a failed fsync, the kernel may never write that data to disk.
     fn make_durable(self) -> Result<(Wal, RecoveredLog), OpenError> {
-        let (shared, active) = (&*self.wal.shared, &self.wal.active);
+        let shared = &*self.wal.shared;
+        let active = &self.wal.active;
         let mut state = shared.maintenance();
         // Sync the manifest first, because its on-disk version may still list the leftover files.
         let written = state.manifest.write();

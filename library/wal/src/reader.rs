@@ -84,7 +84,8 @@ impl Reader {
             });
         }
         let begin = log.runs.partition_point(|run| run.last() < first);
-        let (mut places, mut bytes) = (Vec::new(), 0);
+        let mut places = Vec::new();
+        let mut bytes = 0;
         for run in log.runs.range(begin..) {
             if run.first > last || bytes > max_bytes as u64 {
                 break;

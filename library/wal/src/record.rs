@@ -62,7 +62,9 @@ pub(crate) trait Record: Codec {
         if bytes.len() < PREFIX_BYTES {
             return Err(InvalidRecord::Length);
         }
-        let (version, checksum, length) = (rest.get_u32_le(), rest.get_u32_le(), rest.get_u32_le());
+        let version = rest.get_u32_le();
+        let checksum = rest.get_u32_le();
+        let length = rest.get_u32_le();
         let value = rest.get(..length as usize);
         let expected =
             value.map(|value| versioned_checksum(&bytes[CHECKED_FROM..PREFIX_BYTES + value.len()]));
@@ -119,7 +121,8 @@ mod tests {
 
     #[test]
     fn optional_field_can_be_added() {
-        let (older, newer) = (Older(7).to_record(), Newer(7, Some(8)).to_record());
+        let older = Older(7).to_record();
+        let newer = Newer(7, Some(8)).to_record();
         assert_eq!(Older::from_record(&newer), Ok(Older(7)));
         assert_eq!(Newer::from_record(&older), Ok(Newer(7, None)));
     }

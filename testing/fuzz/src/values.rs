@@ -221,7 +221,8 @@ fn entries(u: &mut Unstructured<'_>, prev: LogId) -> Result<Vec<Entry>> {
     if u.ratio(1, 10)? {
         return list(u, entry);
     }
-    let (mut at, mut entries) = (prev, Vec::new());
+    let mut at = prev;
+    let mut entries = Vec::new();
     for _ in 0..u.int_in_range(0..=LIST_MAX)? {
         at.index = at.index.saturating_add(1);
         at.term = at.term.saturating_add(u.int_in_range(0..=1)?);

@@ -18,7 +18,8 @@ fn checker_agrees_with_brute_force() {
         );
         refused += u64::from(found.is_err());
     }
-    let (few, most) = (HISTORIES / 10, HISTORIES * 9 / 10);
+    let few = HISTORIES / 10;
+    let most = HISTORIES * 9 / 10;
     assert!(
         (few..most).contains(&refused),
         "{refused} histories were rejected, so they are not varied enough"

@@ -86,7 +86,8 @@ impl fmt::Debug for Envelope {
             body,
             ..
         } = &*self.message;
-        let (from, to) = (from.directory_id, to.directory_id);
+        let from = from.directory_id;
+        let to = to.directory_id;
         write!(f, "{from} -> {to} in term {term}: {body:?}")
     }
 }

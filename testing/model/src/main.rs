@@ -21,7 +21,8 @@ fn main() -> ExitCode {
 /// with `--coverage`, all expected situations were reached.
 fn explore(arguments: &Arguments) -> bool {
     print::head();
-    let (mut is_well, mut missed) = (true, must_be_reached());
+    let mut is_well = true;
+    let mut missed = must_be_reached();
     for cluster in arguments.clusters() {
         let found = search(cluster.clone(), arguments.threads(), arguments.limit());
         print::row(&cluster, &found);

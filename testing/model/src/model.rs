@@ -255,7 +255,8 @@ impl Cluster {
                 state.step(*id, Replica::wipe);
             }
             Action::Claim(leader, joiner) => {
-                let (joiner, mut is_added) = (state.replica(*joiner).member_id(), false);
+                let joiner = state.replica(*joiner).member_id();
+                let mut is_added = false;
                 state.step(*leader, |replica| {
                     let effects = replica.claim(joiner);
                     is_added = effects.is_some();
@@ -312,14 +313,16 @@ impl State {
 
     /// Delivers a message. Returns whether the receiver changed its state or sent a message.
     fn arrive(&mut self, letter: &Envelope) -> bool {
-        let (to, message) = (letter.link().1, letter.message().clone());
+        let to = letter.link().1;
+        let message = letter.message().clone();
         let before = self.replicas[Self::place(to)].1;
         let has_said = self.step(to, |replica| replica.step(Input::Message(message.into())));
         has_said || self.replicas[Self::place(to)].1 != before
     }
 
     fn time_out(&mut self, id: ReplicaId, slow: Option<ReplicaId>) {
-        let (part, wait) = (self.replica(id).raft.state(), self.replica(id).wait());
+        let part = self.replica(id).raft.state();
+        let wait = self.replica(id).wait();
         match part {
             Part::Leader => self.left.heartbeats -= 1,
             _ => self.left.timeouts -= 1,

@@ -8,8 +8,11 @@ pub(crate) fn head() {
 }
 
 pub(crate) fn row(cluster: &Cluster, found: &Search) {
-    let (setting, bounds) = (cluster.setting.name(), cluster.bounds);
-    let (states, unique, depth) = (found.states, found.unique, found.depth);
+    let setting = cluster.setting.name();
+    let bounds = cluster.bounds;
+    let states = found.states;
+    let unique = found.unique;
+    let depth = found.depth;
     let wall = found.wall.as_secs_f64();
     let reached = found.reached.join(", ");
     println!("| {setting} | {bounds} | {states} | {unique} | {depth} | {wall:.1} s | {reached} |");

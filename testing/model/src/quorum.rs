@@ -4,7 +4,8 @@ use littleraft_core::{MemberId, Membership, Role};
 
 /// Returns the voting data directories before and after the change in progress.
 fn voters(membership: &Membership) -> [Vec<MemberId>; 2] {
-    let (mut old, mut new) = (Vec::new(), Vec::new());
+    let mut old = Vec::new();
+    let mut new = Vec::new();
     for member in &membership.members {
         let id = |directory_id| MemberId::new(member.id, directory_id);
         let current = member.directory_id.expect("member should have joined");

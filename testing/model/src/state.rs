@@ -67,7 +67,8 @@ impl State {
     /// Sorts the messages whose order does not matter, so that equal states compare equal, and drops
     /// those that a joining host would ignore.
     pub(crate) fn tidy(&mut self) {
-        let (now, replicas) = (self.now, &self.replicas);
+        let now = self.now;
+        let replicas = &self.replicas;
         for letters in [&mut self.letters, &mut self.stragglers] {
             letters.retain(|letter| !replicas[Self::place(letter.link().1)].0.is_joining);
         }
@@ -85,7 +86,8 @@ impl State {
 
 impl PartialEq for State {
     fn eq(&self, other: &Self) -> bool {
-        let (ours, theirs) = (self.key(), other.key());
+        let ours = self.key();
+        let theirs = other.key();
         self.stragglers.len() == other.stragglers.len()
             && ours.0.eq(theirs.0)
             && ours.1.eq(theirs.1)

@@ -104,7 +104,8 @@ impl World {
         if raft.state() != State::Leader {
             return;
         }
-        let (own, term) = (raft.config().id, raft.term());
+        let own = raft.config().id;
+        let term = raft.term();
         let first = *self.leaders.entry(term).or_insert(own);
         if first != own {
             let first = first.replica;
@@ -195,7 +196,8 @@ impl World {
             machines.any(|machine| machine.config.id == **id && machine.disk.holds(position))
         };
         // The voters are determined independently of the code under test.
-        let (mut old, mut new) = (Vec::new(), Vec::new());
+        let mut old = Vec::new();
+        let mut new = Vec::new();
         for member in &raft.membership().members {
             let id = MemberId::new(member.id, member.directory_id.unwrap_or(0));
             let promoted = member.replacement.filter(|new| new.is_promoted);

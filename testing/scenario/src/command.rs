@@ -155,7 +155,8 @@ impl World {
                 self.step(id(1), Input::PeerRoundTrip(round_trip));
             }
             "timing" => {
-                let (heartbeat, election) = (time(words.word(2)), time(words.word(3)));
+                let heartbeat = time(words.word(2));
+                let election = time(words.word(3));
                 let timing = Timing {
                     heartbeat,
                     election,
@@ -336,7 +337,8 @@ impl World {
     fn needs_probe(&mut self, words: &Words<'_>) -> bool {
         let input = self.change_input(words);
         let machine = self.machine(words.id(1));
-        let (mut copy, now) = (machine.raft().clone(), machine.now());
+        let mut copy = machine.raft().clone();
+        let now = machine.now();
         copy.step(now, input);
         copy.last() > machine.raft().last() && copy.membership() == machine.raft().membership()
     }
@@ -510,7 +512,9 @@ impl World {
             let log = (first..=raft.last().index)
                 .filter_map(|index| raft.term_at(index).map(|term| LogId::new(index, term)));
             let log = transcript::positions(log);
-            let (term, committed, durable) = (raft.term(), raft.committed(), raft.durable());
+            let term = raft.term();
+            let committed = raft.committed();
+            let durable = raft.durable();
             let line = format!(
                 "{id} {part}, term {term}, log {log}, durable {durable}, committed {committed}"
             );

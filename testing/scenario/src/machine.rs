@@ -241,7 +241,8 @@ impl Machine {
     /// Returns a single-chunk snapshot for each follower that needs one. Snapshots are resent after
     /// an election timeout.
     pub fn snapshots_due(&mut self) -> Vec<Message> {
-        let (now, timeout) = (self.clock, self.config.timing.election.as_nanos() as u64);
+        let now = self.clock;
+        let timeout = self.config.timing.election.as_nanos() as u64;
         let followers: Vec<Follower> = self.raft().followers().collect();
         let needs_one = |id: &MemberId| {
             let mut needy = followers

@@ -83,7 +83,8 @@ pub fn log(text: &str) -> Vec<Entry> {
     }
     for run in text.split(',').filter(|run| !run.is_empty()) {
         let (first, last) = run.split_once('-').unwrap_or((run, run));
-        let (first, last) = (position(first), position(last));
+        let first = position(first);
+        let last = position(last);
         entries.extend((first.index..=last.index).map(|index| entry(index, first.term)));
     }
     entries

@@ -16,7 +16,8 @@ impl Run {
     /// Runs the scenario `text`.
     pub fn new(text: &str) -> Self {
         let mut world = World::default();
-        let (mut steps, mut is_safe) = (Vec::new(), true);
+        let mut steps = Vec::new();
+        let mut is_safe = true;
         for step in text.trim_end().split("\n\n") {
             let actual;
             (actual, is_safe) = run_step(&mut world, step);
@@ -41,7 +42,8 @@ impl Run {
         }
         let differs = |(expected, actual): &(String, String)| expected != actual;
         let index = self.steps.iter().position(differs)?;
-        let (actual, expected) = (self.actual(index + 1), &self.steps[index].0);
+        let actual = self.actual(index + 1);
+        let expected = &self.steps[index].0;
         Some(format!(
             "{actual}\nMISMATCH: the last step should have been:\n\n{expected}"
         ))
@@ -56,7 +58,8 @@ impl Run {
 /// Returns the step with its actual transcript, and whether it ended without a violation or panic.
 fn run_step(world: &mut World, step: &str) -> (String, bool) {
     let mut lines = step.lines();
-    let (mut actual, mut panic) = (Vec::new(), None);
+    let mut actual = Vec::new();
+    let mut panic = None;
     for line in lines.by_ref().take_while(|line| *line != "----") {
         actual.push(line.to_owned());
         if !line.is_empty() && !line.starts_with('#') {

@@ -171,7 +171,8 @@ pub fn members(membership: &Membership) -> String {
     let mut parts = Vec::new();
     for listed in &membership.members {
         let votes = |role| role == Some(Role::Voter);
-        let (is_voter, is_next_voter) = (votes(listed.role), votes(listed.next_role));
+        let is_voter = votes(listed.role);
+        let is_next_voter = votes(listed.next_role);
         let witness = if listed.witness { " (witness)" } else { "" };
         let mut add = |name: String, is_voter, is_next_voter| {
             parts.push(match (is_voter, is_next_voter) {

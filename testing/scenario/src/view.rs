@@ -80,7 +80,8 @@ impl World {
 }
 
 fn replica(id: u64, machine: &Machine) -> ReplicaView {
-    let (disk, raft) = (machine.disk_after_writes(), machine.raft.as_ref());
+    let disk = machine.disk_after_writes();
+    let raft = machine.raft.as_ref();
     let last = disk.last().index;
     ReplicaView {
         id,

@@ -204,7 +204,8 @@ impl World {
             }
         }
         for query in outputs.queries {
-            let (what, from) = (transcript::payload(&query.query), query.from.replica);
+            let what = transcript::payload(&query.query);
+            let from = query.from.replica;
             let index = query.index;
             self.print_answer(format!(
                 "{id} handles query {what} from {from} once {index} is applied"
@@ -226,7 +227,9 @@ impl World {
         self.show_committed(id);
         inputs.extend(self.apply(id, outputs.apply));
         for fetch in outputs.fetch {
-            let (first, last, to) = (fetch.first, fetch.last, fetch.to);
+            let first = fetch.first;
+            let last = fetch.last;
+            let to = fetch.to;
             let follower = transcript::member(to);
             self.print_detail(format!("{id} fetches {first}-{last} for {follower}"));
             let machine = self.machine(id);

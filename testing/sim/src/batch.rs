@@ -13,11 +13,15 @@ pub fn in_order<T: Send>(
     run: impl Fn(u64) -> T + Sync,
     mut visit: impl FnMut(&T) -> ControlFlow<()>,
 ) {
-    let (next, is_over) = (AtomicU64::new(seeds.start), AtomicBool::new(false));
+    let next = AtomicU64::new(seeds.start);
+    let is_over = AtomicBool::new(false);
     let (done, reports) = mpsc::channel();
     thread::scope(|scope| {
         for _ in 0..jobs.max(1) {
-            let (done, next, is_over, run) = (done.clone(), &next, &is_over, &run);
+            let done = done.clone();
+            let next = &next;
+            let is_over = &is_over;
+            let run = &run;
             scope.spawn(move || {
                 while !is_over.load(Ordering::Relaxed) {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -28,7 +32,8 @@ pub fn in_order<T: Send>(
             });
         }
         drop(done);
-        let (mut early, mut wanted) = (BTreeMap::new(), seeds.start);
+        let mut early = BTreeMap::new();
+        let mut wanted = seeds.start;
         for (seed, report) in reports {
             early.insert(seed, report);
             while let Some(report) = early.remove(&wanted) {

@@ -130,7 +130,8 @@ fn defer_if_stalled(world: &mut World<'_, impl Simulated>, event: SimEvent) -> O
 /// Logs an event before it is processed. Events that are not handled here are logged by the
 /// code that processes them.
 fn log(world: &mut World<'_, impl Simulated>, event: &SimEvent) {
-    let (now, journal) = (world.now, &mut world.journal);
+    let now = world.now;
+    let journal = &mut world.journal;
     match event {
         SimEvent::Run { id, task, .. } => {
             let kind = task.kind;

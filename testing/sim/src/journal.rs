@@ -64,7 +64,9 @@ impl Journal {
 
     /// Logs the delivery of a message.
     pub(crate) fn received(&mut self, at: u64, message: &Message, bytes: &[u8]) {
-        let (from, to, term) = (message.from.replica, message.to.replica, message.term);
+        let from = message.from.replica;
+        let to = message.to.replica;
+        let term = message.term;
         let digest = hash(0, bytes);
         let what = format_args!("{to} receives from {from} in term {term}: {digest:x}");
         self.count(at, [to.0, from.0, digest], what);

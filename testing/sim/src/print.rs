@@ -46,8 +46,10 @@ pub(crate) fn report(report: &Report, arguments: &Arguments) {
 /// Prints the violation, if any, and a command that reproduces it.
 fn failure(report: &Report, arguments: &Arguments) {
     if let Some(failed) = Histogram::shrink(&arguments.options(), report) {
-        let (seed, seconds) = (failed.seed, failed.virtual_nanos as f64 / 1e9);
-        let (invariant, what) = (failed.invariant, &failed.what);
+        let seed = failed.seed;
+        let seconds = failed.virtual_nanos as f64 / 1e9;
+        let invariant = failed.invariant;
+        let what = &failed.what;
         let command = arguments.command_of(seed, &failed.options);
         eprintln!("seed {seed}, after {seconds:.3} s: {invariant}: {what}");
         eprintln!("Reproduce it with: {command} --trace");
@@ -94,8 +96,11 @@ fn json(report: &Report) -> String {
 
 /// Prints the totals for all runs.
 pub(crate) fn tally(tally: &Tally, wall: Duration, arguments: &Arguments) {
-    let (simulated, wall) = (tally.simulated_nanos as f64 / 1e9, wall.as_secs_f64());
-    let (seeds, failed, hash) = (tally.seeds, tally.failed.len(), tally.hash);
+    let simulated = tally.simulated_nanos as f64 / 1e9;
+    let wall = wall.as_secs_f64();
+    let seeds = tally.seeds;
+    let failed = tally.failed.len();
+    let hash = tally.hash;
     let operations = tally.operations as f64 / simulated.max(1e-9);
     let speedup = simulated / wall.max(1e-9);
     let cpu = cpu_time().map_or(wall * arguments.jobs() as f64, |cpu| cpu.as_secs_f64());

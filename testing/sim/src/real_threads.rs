@@ -54,7 +54,8 @@ fn propose_until_it_stops(replica: &Replica<Histogram>) -> u64 {
 
 #[test]
 fn acknowledged_commands_survive_power_failures() {
-    let (mut random, disk) = (Random::new(1), SimDisk::default());
+    let mut random = Random::new(1);
+    let disk = SimDisk::default();
     disk.set_flush_time(FLUSH_TIME);
     let mut acknowledged = 0;
     for incarnation in 1..=50 {

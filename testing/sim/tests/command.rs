@@ -8,7 +8,8 @@ fn last_line(arguments: &[&str]) -> String {
         .args(arguments)
         .output();
     let output = command.expect("simulator should start");
-    let (printed, said) = (output.stdout, String::from_utf8_lossy(&output.stderr));
+    let printed = output.stdout;
+    let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{said}");
     let printed = String::from_utf8(printed).expect("output should be UTF-8");
     printed.lines().last().unwrap_or_default().into()
@@ -17,7 +18,8 @@ fn last_line(arguments: &[&str]) -> String {
 #[test]
 fn summary_is_independent_of_job_count() {
     let with = |jobs| last_line(&["--json", "--seeds", "3", "--jobs", jobs]);
-    let (alone, together) = (with("1"), with("3"));
+    let alone = with("1");
+    let together = with("3");
     let hash = |line: &str| {
         let (_, rest) = line
             .split_once("\"hash\": ")

@@ -85,7 +85,8 @@ fn entries_are_not_durable_before_their_write_returns() {
         .expect("timing should be valid");
     let status = poll_status(&replicas[0], |status| status.leader.is_some());
     let at = usize::from(status.state == State::Leader);
-    let (follower, other) = (&replicas[at], &replicas[2]);
+    let follower = &replicas[at];
+    let other = &replicas[2];
     let indices = RefCell::new(Vec::new());
     let replicate = || {
         let command = [PREFIX, &[indices.borrow().len() as u8]].concat();

@@ -242,7 +242,8 @@ impl RawStateMachine for Stored {
 impl DurableStateMachine for Stored {
     fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         let numbers = [self.count, upto.index, upto.term].map(u64::to_le_bytes);
-        let (new, state) = (Path::new("machine/new"), Path::new("machine/state"));
+        let new = Path::new("machine/new");
+        let state = Path::new("machine/state");
         let file = self.disk.create(new)?;
         file.write_at(&[&numbers.concat()[..], &library.0].concat(), 0)?;
         if self.flushes {

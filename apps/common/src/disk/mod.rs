@@ -60,7 +60,8 @@ impl DiskSpace {
     /// # Errors
     /// Returns an error if the monitoring thread cannot be started.
     pub fn monitor(data_dir: &Path) -> io::Result<Self> {
-        let (space, reserve) = (Self::default(), Reserve::new(data_dir));
+        let space = Self::default();
+        let reserve = Reserve::new(data_dir);
         space.0.update(&reserve);
         let state = Arc::downgrade(&space.0);
         thread::Builder::new().name("disk".into()).spawn(move || {
@@ -126,7 +127,8 @@ impl State {
     }
 
     fn try_update(&self, reserve: &Reserve) -> io::Result<()> {
-        let (usage, was_full) = (reserve.usage()?, self.is_disk_full.load(Relaxed));
+        let usage = reserve.usage()?;
+        let was_full = self.is_disk_full.load(Relaxed);
         let is_full = usage.is_full(was_full);
         self.is_disk_full.store(is_full, Relaxed);
         match (was_full, is_full) {

@@ -69,7 +69,8 @@ impl RecoverOptions {
         let comparison = compare_with_archive(&survivor, archive.as_ref(), restore)?;
         stdout().write_all(comparison.as_bytes())?;
         if survivor.membership.is_witness(survivor.replica) {
-            let (replica, dir) = (survivor.replica, log_dir.into());
+            let replica = survivor.replica;
+            let dir = log_dir.into();
             return Err(littleraft_tools::RecoverError::Witness { replica, dir }.into());
         }
         Ok((survivor, archive))

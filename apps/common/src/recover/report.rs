@@ -20,7 +20,8 @@ pub(super) fn compare_with_archive(
     let Some(archive) = archive else {
         return Ok("  archive:    not compared; if there is one, pass --archive-url, because it may be newer\n".into());
     };
-    let (contents, entry) = (archive.contents()?, archive.last_entry(survivor.cluster)?);
+    let contents = archive.contents()?;
+    let entry = archive.last_entry(survivor.cluster)?;
     let mut lines = vec![match entry {
         Some(entry) => format!(
             "  archive:    ends at index {} of term {}, at {}",

@@ -32,7 +32,8 @@ impl ClientTls<'_> {
             condition: self.condition,
             server_name: None,
         };
-        let (verifier, path) = (trust.in_servers(), self.trusted.into());
+        let verifier = trust.in_servers();
+        let path = self.trusted.into();
         let verifier = verifier.map_err(|reason| LoadError::Trusted { path, reason })?;
         let builder = ClientConfig::builder_with_provider(self.provider.into())
             .with_safe_default_protocol_versions()

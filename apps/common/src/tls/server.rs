@@ -74,7 +74,8 @@ impl ServerTls<'_> {
                     condition: self.condition,
                     server_name: None,
                 };
-                let (verifier, path) = (trust.in_clients(), path.into());
+                let verifier = trust.in_clients();
+                let path = path.into();
                 let verifier = verifier.map_err(|reason| LoadError::Trusted { path, reason })?;
                 builder.with_client_cert_verifier(verifier)
             }

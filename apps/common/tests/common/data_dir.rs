@@ -43,7 +43,8 @@ pub fn check_running_replicas_are_repaired(
         eventually(|| fs::remove_dir_all(dir).map_err(|error| error.to_string()));
     }];
     for (index, corruption) in corruptions.into_iter().enumerate() {
-        let (id, replica) = (index + 1, &replicas[index]);
+        let id = index + 1;
+        let replica = &replicas[index];
         let member_file = cluster.path(&format!("{id}.member"));
         eventually(|| ensure(member_file.exists(), "no member file".into()));
         corruption(&cluster.path(&id.to_string()));

@@ -270,7 +270,8 @@ impl Disk {
     pub fn fill(&self) {
         let mut options = File::options();
         let mut ballast = options.create(true).append(true).open(self.ballast());
-        let (ballast, block) = (ballast.as_mut().unwrap(), vec![0; 1 << 20]);
+        let ballast = ballast.as_mut().unwrap();
+        let block = vec![0; 1 << 20];
         while ballast.write_all(&block).is_ok() {}
     }
 

@@ -163,7 +163,8 @@ fn write_during_the_drain_of_a_leader() -> Result<(), String> {
         ensure(tubes.contains("marker"), tubes)
     });
 
-    let (mut stats, mut response) = (String::new(), Ok(String::new()));
+    let mut stats = String::new();
+    let mut response = Ok(String::new());
     leader.terminate_during(|_| {
         stats = send_request(&followers[0], "stats");
         response = (producer.write_all(b"st\r\n")).and_then(|()| read_to_string(producer));

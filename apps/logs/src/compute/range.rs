@@ -179,7 +179,8 @@ impl<'a> Accumulator<'a> {
 
 /// Applies `function` to the number of lines and bytes in each non-empty window.
 fn totals(changes: &[(i64, i64)], function: impl Fn(f64, f64) -> f64) -> Numbers {
-    let (mut lines, mut bytes) = (0, 0);
+    let mut lines = 0;
+    let mut bytes = 0;
     let number = |(more_lines, more_bytes): &(i64, i64)| {
         lines += more_lines;
         bytes += more_bytes;

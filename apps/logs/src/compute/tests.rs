@@ -253,10 +253,8 @@ fn unwrapped_values_are_limited() {
 #[test]
 fn evaluation_can_be_canceled_between_windows() {
     let metric = Metric::parse("sum_over_time({} | unwrap trace_id [1h])").unwrap();
-    let (times, checks) = (
-        EvalTimes::each(SECOND, 0, 999 * SECOND).unwrap(),
-        AtomicUsize::new(0),
-    );
+    let times = EvalTimes::each(SECOND, 0, 999 * SECOND).unwrap();
+    let checks = AtomicUsize::new(0);
     let is_canceled = || checks.fetch_add(1, Ordering::Relaxed) > 100;
     let result = evaluate(&sample(), &metric, times, &is_canceled);
     assert!(matches!(

@@ -153,13 +153,15 @@ impl<'a> Cursor<'a> {
 
     /// Parses a number, which the error describes as `expected`.
     pub fn number<T: FromStr>(&mut self, expected: &'static str) -> Result<T, QueryError> {
-        let (before, number) = (*self, self.literal().and_then(|text| text.parse().ok()));
+        let before = *self;
+        let number = self.literal().and_then(|text| text.parse().ok());
         number.ok_or_else(|| before.expected(expected))
     }
 
     /// Parses the optional parameters of a parser, such as `a, b="c"`, where `a` means `a="a"`.
     pub fn parameters(&mut self) -> Result<Vec<(String, String)>, QueryError> {
-        let (mut parameters, mut has_more) = (Vec::new(), self.peek_name().is_some());
+        let mut parameters = Vec::new();
+        let mut has_more = self.peek_name().is_some();
         while has_more {
             if parameters.len() == PARAMETERS_MAX {
                 return Err(QueryError::TooMany("parser parameters", PARAMETERS_MAX));
@@ -229,7 +231,8 @@ pub fn duration(text: &str) -> Option<Time> {
 /// Unescapes a Go string literal up to its closing quote. Log collectors format labels as Go
 /// strings, which have more escape sequences than JSON strings.
 pub fn unquote(text: &str) -> Option<(String, &str)> {
-    let (mut bytes, mut rest) = (Vec::new(), text);
+    let mut bytes = Vec::new();
+    let mut rest = text;
     loop {
         let end = rest.find(['"', '\\'])?;
         bytes.extend_from_slice(&rest.as_bytes()[..end]);

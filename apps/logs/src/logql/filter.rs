@@ -22,7 +22,8 @@ pub enum Filter {
 impl Filter {
     /// Parses a filter.
     pub fn take(rest: &mut Cursor<'_>) -> Result<Self, QueryError> {
-        let (mut any, mut all) = (Vec::new(), vec![Self::take_operand(rest)?]);
+        let mut any = Vec::new();
+        let mut all = vec![Self::take_operand(rest)?];
         loop {
             if rest.skip_word("or") {
                 any.push(Self::All(all));
@@ -44,7 +45,8 @@ impl Filter {
         if rest.is_at("(") {
             return rest.parenthesized(Self::take);
         }
-        let (name, before) = (rest.name()?, *rest);
+        let name = rest.name()?;
+        let before = *rest;
         let comparison = take_comparison(rest).or_else(|| rest.skip("=").then_some(f64::eq));
         let Some((comparison, literal)) = comparison.zip(rest.literal()) else {
             *rest = before;

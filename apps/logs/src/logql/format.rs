@@ -10,8 +10,11 @@ use super::{Expr, QueryError};
 /// Returns an error if the query is invalid or uses unsupported LogQL features.
 pub fn format(query: &str) -> Result<String, QueryError> {
     Expr::parse(query)?;
-    let (mut rest, mut out) = (Cursor::new(query), String::new());
-    let (mut previous, mut had_space, mut is_in_selector) = ("", false, false);
+    let mut rest = Cursor::new(query);
+    let mut out = String::new();
+    let mut previous = "";
+    let mut had_space = false;
+    let mut is_in_selector = false;
     while let Some((token, has_space)) = rest.token() {
         let needs_space = match (previous, token) {
             ("" | "(" | "{" | "[" | "=" | "=~", _)

@@ -28,7 +28,8 @@ pub type Field = (String, Vec<Key>);
 
 /// Parses a path such as `servers[0].headers["User-Agent"]`.
 pub fn path(text: &str) -> Result<Vec<Key>, QueryError> {
-    let (mut rest, mut path) = (Cursor::new(text), Vec::new());
+    let mut rest = Cursor::new(text);
+    let mut path = Vec::new();
     while path.len() <= DEPTH_MAX {
         if rest.skip("[") {
             path.push(match rest.string() {

@@ -28,7 +28,8 @@ const KEYWORDS: [&str; 7] = [
 
 /// Returns the level of a line, or `unknown`.
 pub fn detect(line: &Line) -> &str {
-    let (metadata, text) = (&line.record.metadata, &line.record.text);
+    let metadata = &line.record.metadata;
+    let text = &line.record.text;
     labeled_level(&line.labels)
         .or_else(|| labeled_level(metadata))
         .or_else(|| otlp_level(metadata))

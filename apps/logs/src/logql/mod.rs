@@ -175,7 +175,8 @@ impl Query {
     /// Returns an error if `text` is not a list of `name="value"` pairs in braces.
     pub fn labels(text: &str) -> Result<Labels, QueryError> {
         // This does not use `parse`, which would compile regular expressions.
-        let (mut rest, mut labels) = (Cursor::new(text), Vec::new());
+        let mut rest = Cursor::new(text);
+        let mut labels = Vec::new();
         rest.expect("{")?;
         while !rest.skip("}") {
             if !labels.is_empty() {

@@ -81,7 +81,8 @@ impl RangeAggregation {
         } else {
             Query::take(rest)?
         };
-        let (range, offset) = (rest.range()?, take_offset(rest)?);
+        let range = rest.range()?;
+        let offset = take_offset(rest)?;
         query.take_stages(rest)?;
         rest.expect(")")?;
         let grouping = match (function, query.unwrapped()) {
@@ -132,6 +133,7 @@ fn take_offset(rest: &mut Cursor<'_>) -> Result<Time, QueryError> {
     if !rest.skip_word("offset") {
         return Ok(0);
     }
-    let (before, offset) = (*rest, rest.literal().and_then(duration));
+    let before = *rest;
+    let offset = rest.literal().and_then(duration);
     offset.ok_or_else(|| before.expected("a positive duration such as 5m"))
 }

@@ -14,7 +14,8 @@ static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
 
 /// Returns an expression that matches what `go` matches in Go, if the crate accepts it.
 pub fn translate(mut go: &str) -> String {
-    let (mut out, mut is_in_class) = (String::new(), false);
+    let mut out = String::new();
+    let mut is_in_class = false;
     while let Some(token) = TOKEN.find(go).map(|found| found.as_str()) {
         go = &go[token.len()..];
         match (token, is_in_class) {

@@ -75,7 +75,8 @@ impl Stage {
     }
 
     fn take_unwrap(rest: &mut Cursor<'_>) -> Result<Self, QueryError> {
-        let (before, name) = (*rest, rest.name()?);
+        let before = *rest;
+        let name = rest.name()?;
         if !rest.is_at("(") {
             Ok(Self::Unwrap(name, Conversion::Number))
         } else if name == "duration" || name == "duration_seconds" {

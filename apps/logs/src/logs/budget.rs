@@ -44,7 +44,8 @@ impl LabelBudget {
     /// Returns whether a new stream may be added.
     pub fn has_room_for(&self, labels: &Labels) -> bool {
         let used = self.by_tenant.get(tenant(labels)).copied().unwrap_or(0);
-        let (is_only_tenant, bytes) = (used == self.total, labels.bytes() as u64);
+        let is_only_tenant = used == self.total;
+        let bytes = labels.bytes() as u64;
         is_only_tenant || used + bytes <= TENANT_BYTES_MAX && self.total + bytes <= TOTAL_BYTES_MAX
     }
 
@@ -64,7 +65,8 @@ impl LabelBudget {
 
     /// Accounts for a removed stream.
     pub fn remove(&mut self, labels: &Labels) {
-        let (tenant, bytes) = (tenant(labels), labels.bytes() as u64);
+        let tenant = tenant(labels);
+        let bytes = labels.bytes() as u64;
         self.total -= bytes;
         if let Some(used) = self.by_tenant.get_mut(tenant) {
             *used -= bytes;

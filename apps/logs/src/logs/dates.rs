@@ -48,7 +48,9 @@ impl Dates {
     /// Records a report. Returns the latest date that a majority of the voters has reached, if a
     /// majority has reported recently.
     pub fn record(&mut self, report: &DateReport, context: &Context) -> Option<Time> {
-        let (date, term, at) = (report.date, context.term, unix_nanos(context.time));
+        let date = report.date;
+        let term = context.term;
+        let at = unix_nanos(context.time);
         self.0.insert(report.replica, Reported { date, term, at });
         // The term must match too, because cluster time may not count the downtime before a restart
         // or a restore.

@@ -93,7 +93,8 @@ impl Logs {
     /// # Errors
     /// Returns an error if a stream was removed. The rest of the batch can still be pushed.
     pub fn admit(&self, batch: &mut Batch) -> Result<(), StreamLimit> {
-        let (mut budget, mut admitted) = (self.budget.clone(), BTreeSet::new());
+        let mut budget = self.budget.clone();
+        let mut admitted = BTreeSet::new();
         let count = batch.streams.len();
         batch.streams.retain(|(labels, _)| {
             if self.numbers.contains_key(labels) || admitted.contains(labels) {

@@ -39,7 +39,8 @@ pub struct PolicyChange {
 
 impl Default for Policy {
     fn default() -> Self {
-        let (age, bytes) = (168 * HOUR, 10 << 30);
+        let age = 168 * HOUR;
+        let bytes = 10 << 30;
         Retention { age, bytes }.into()
     }
 }
@@ -70,7 +71,8 @@ impl Policy {
 /// Uses the syntax of the flags.
 impl fmt::Display for Policy {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (hours, mib) = (self.keep.age / HOUR, self.keep.bytes >> 20);
+        let hours = self.keep.age / HOUR;
+        let mib = self.keep.bytes >> 20;
         let auth = self.requires_auth;
         write!(
             out,

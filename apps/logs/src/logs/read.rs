@@ -196,7 +196,9 @@ impl Logs {
             !is_canceled() && wants_stream(labels)
         });
         let wants = |line: &Line| !is_canceled() && wants(line);
-        let (mut found, mut rest, mut at_once) = (Vec::<Line>::new(), &parts[..], 1);
+        let mut found = Vec::<Line>::new();
+        let mut rest = &parts[..];
+        let mut at_once = 1;
         while let Some(part) = rest.first() {
             let last = found.last().filter(|_| found.len() >= limit);
             let is_complete = last.is_some_and(|last| {

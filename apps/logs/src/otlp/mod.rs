@@ -35,7 +35,8 @@ pub async fn export(
 ) -> Result<Response, HttpError> {
     let mut permit = service.memory.permit();
     let body = body::read(&mut headers, body, BODY_BYTES_MAX, &mut permit).await?;
-    let (format, now) = (Format::of(&headers)?, service.time());
+    let format = Format::of(&headers)?;
+    let now = service.time();
     let parse = move |body: &[u8]| lines::streams(format.decode(body)?, now);
     let rejection = store(&service, tenant, body, permit, parse).await?;
     let partial_success = rejection.map(|rejection| PartialSuccess {

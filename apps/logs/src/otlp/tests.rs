@@ -251,7 +251,8 @@ async fn invalid_utf8_loses_no_line_in_any_format() {
         body
     };
     for format in 0..4 {
-        let (client, texts) = (Client::new(), ["valid", "caf?"]);
+        let client = Client::new();
+        let texts = ["valid", "caf?"];
         let now = client.service.time();
         let otlp = request(&[], &texts.map(|text| record(now, text)));
         let values = texts.map(|text| [now.to_string(), text.to_owned()]);
@@ -261,7 +262,8 @@ async fn invalid_utf8_loses_no_line_in_any_format() {
         let entry = |text: &str| field(2, &[field(1, &time), field(2, text.as_bytes())].concat());
         let stream = [field(1, br#"{app="a"}"#), texts.map(entry).concat()].concat();
         let snappy = snap::raw::Encoder::new().compress_vec(&latin1(field(1, &stream)));
-        let (json, binary) = ("application/json", "application/x-protobuf");
+        let json = "application/json";
+        let binary = "application/x-protobuf";
         let loki = latin1(loki.to_string().into());
         let (status, response) = match format {
             0 => export(&client, json, "", &latin1(otlp)).await,

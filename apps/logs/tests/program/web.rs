@@ -17,10 +17,8 @@ fn unknown_origins_and_hosts_are_rejected() {
         "Sec-WebSocket-Version: 13",
         "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==",
     ];
-    let (push, tail) = (
-        "POST /loki/api/v1/push",
-        "GET /loki/api/v1/tail?query=%7B%7D",
-    );
+    let push = "POST /loki/api/v1/push";
+    let tail = "GET /loki/api/v1/tail?query=%7B%7D";
     assert_eq!(logs.status(push, &web_socket[..2]), Some(403));
     assert_eq!(logs.status(tail, &web_socket), Some(403));
     assert_eq!(logs.status("GET /metrics", &["Host: evil.test"]), Some(403));

@@ -110,7 +110,8 @@ impl Relay {
 /// Returns the process that owns the socket with these local and remote ports, or `None` if it is
 /// already closed.
 fn owner((local, remote): (u16, u16), processes: [u32; 3]) -> Option<u32> {
-    let (local, remote) = (format!(":{local:04X}"), format!(":{remote:04X}"));
+    let local = format!(":{local:04X}");
+    let remote = format!(":{remote:04X}");
     let sockets = fs::read_to_string("/proc/net/tcp").expect("/proc/net/tcp should be readable");
     let socket = sockets.lines().find_map(|line| {
         let columns: Vec<&str> = line.split_whitespace().collect();

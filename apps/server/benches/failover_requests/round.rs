@@ -64,7 +64,8 @@ pub async fn run(three: &mut TestCluster, load: Load, prefix: &str) -> Round {
     });
     let mut writing = JoinSet::new();
     for (number, client) in (0..load.clients).zip(remaining.iter().cycle()) {
-        let (key, progress) = (format!("{prefix}{number}"), Arc::clone(&progress));
+        let key = format!("{prefix}{number}");
+        let progress = Arc::clone(&progress);
         writing.spawn(write(client.clone(), key, load.pause, progress));
     }
     progress.started.wait().await;

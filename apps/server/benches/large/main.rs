@@ -75,7 +75,8 @@ struct Store {
 
 impl Store {
     async fn load(product: Product, options: &Options) -> Self {
-        let (member, parent) = (Addresses::free(), common::parent_dir(options));
+        let member = Addresses::free();
+        let parent = common::parent_dir(options);
         let server = Server::start_with(&product, member, &[member], &parent, &[QUOTA]);
         let keys = options.or("--gigabytes", 8) * 1_000_000_000 / VALUE_BYTES;
         wait_for_keys(member, 0).await;
@@ -115,7 +116,8 @@ impl Store {
     }
 
     async fn join(&self) -> Duration {
-        let (start, new) = (Instant::now(), Addresses::free());
+        let start = Instant::now();
+        let new = Addresses::free();
         let request = MemberAddRequest {
             peer_ur_ls: vec![format!("http://{}", new.advertised)],
             ..MemberAddRequest::default()

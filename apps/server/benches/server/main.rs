@@ -30,7 +30,8 @@ async fn main() -> ExitCode {
     let only = options.find("--workload");
     let mut report = Report::new("server", &options);
     for workload in only.map_or(Workload::ALL.to_vec(), |only| vec![only]) {
-        let (mut clusters, mut results) = (Vec::new(), Vec::new());
+        let mut clusters = Vec::new();
+        let mut results = Vec::new();
         for product in common::products(&options) {
             let cluster = Cluster::start(&product, &common::parent_dir(&options));
             load.populate(&cluster).await;

@@ -89,7 +89,8 @@ impl Load {
             let client = KvClient::new(connect(member).await);
             connections.push(client.max_decoding_message_size(usize::MAX));
         }
-        let (cpu_before, start) = (cluster.cpu_time(), Instant::now());
+        let cpu_before = cluster.cpu_time();
+        let start = Instant::now();
         let clients = (1..).zip(connections.into_iter().cycle().take(self.clients));
         let clients = clients.map(|(seed, client)| self.run_client(workload, client, seed, start));
         let mut millis = JoinSet::from_iter(clients).join_all().await.concat();
@@ -115,7 +116,8 @@ impl Load {
         let mut millis = Vec::new();
         while start.elapsed() < self.time {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let (number, sent) = ((seed >> 33) as usize % KEYS, Instant::now());
+            let number = (seed >> 33) as usize % KEYS;
+            let sent = Instant::now();
             let result = self.send(workload, &mut client, number).await;
             result.expect("request should succeed");
             millis.push(sent.elapsed().as_secs_f64() * 1e3);

@@ -38,11 +38,10 @@ struct Delays {
 async fn main() -> ExitCode {
     let options = Options::from_command_line();
     let rounds: usize = options.or("--rounds", 5);
-    let (watchers, writes) = (options.or("--watchers", 1000), options.or("--writes", 50));
-    let (keys, watches) = (
-        options.or("--keys", 1_000_000),
-        options.or("--watches", 10_000),
-    );
+    let watchers = options.or("--watchers", 1000);
+    let writes = options.or("--writes", 50);
+    let keys = options.or("--keys", 1_000_000);
+    let watches = options.or("--watches", 10_000);
     let mut report = Report::new("watches", &options);
     let start = |product| Side::start(&product, &common::parent_dir(&options));
     let sides = Vec::from_iter(common::products(&options).into_iter().map(start));

@@ -15,7 +15,8 @@ pub fn seconds(text: &str) -> Result<Duration, String> {
 /// Parses a duration in Go's syntax, such as `1h30m` or `1.5s`.
 pub fn duration(text: &str) -> Option<Duration> {
     let in_number = |c: char| c.is_ascii_digit() || c == '.';
-    let (mut rest, mut seconds) = (text, 0.0);
+    let mut rest = text;
+    let mut seconds = 0.0;
     while !rest.is_empty() {
         let (number, tail) = rest.split_at(rest.find(|c| !in_number(c))?);
         let (unit, tail) = tail.split_at(tail.find(in_number).unwrap_or(tail.len()));

@@ -254,7 +254,8 @@ impl Api {
         // Verify a dummy hash for unknown users, so that timing does not reveal whether a user
         // exists.
         let hash = hash.filter(|hash| !hash.is_empty());
-        let (exists, hash) = (hash.is_some(), hash.unwrap_or_else(|| DUMMY_HASH.into()));
+        let exists = hash.is_some();
+        let hash = hash.unwrap_or_else(|| DUMMY_HASH.into());
         let verify = move || bcrypt::verify(password, &hash).unwrap_or(false);
         let is_user = self.work.passwords.run(connection.origin, verify).await? && exists;
         if is_user {

@@ -112,7 +112,8 @@ impl Dispatcher {
         }
         let authority = authority(request);
         let host = authority.as_ref().map_or("", |authority| authority.host());
-        let (host, listed) = (host.trim_matches(['[', ']']), &self.access.hosts);
+        let host = host.trim_matches(['[', ']']);
+        let listed = &self.access.hosts;
         match self.content {
             // As in etcd, health probes and metrics scrapers may use any host name.
             PortServices::Metrics => true,

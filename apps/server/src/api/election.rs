@@ -75,7 +75,8 @@ impl Election for Elections {
         &self,
         request: Request<LeaderRequest>,
     ) -> Result<Response<LeaderResponse>, Status> {
-        let (connection, caller) = (connection(&request), caller(&request));
+        let connection = connection(&request);
+        let caller = caller(&request);
         let name = request.into_inner().name;
         self.0.node.barrier().await?;
         self.0

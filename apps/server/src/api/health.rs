@@ -103,7 +103,8 @@ fn page_of(checks: &'static [Check]) -> axum::routing::MethodRouter<Arc<Api>> {
 }
 
 async fn run(api: &Api, checks: &[Check], uri: &Uri) -> Response {
-    let (mut lines, mut is_well) = (String::new(), true);
+    let mut lines = String::new();
+    let mut is_well = true;
     for check in checks {
         let name = check.name();
         if has_query_pair(uri, &format!("exclude={name}")) {

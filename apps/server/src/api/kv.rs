@@ -24,7 +24,8 @@ impl Kv for Api {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
-        let (connection, caller) = (connection(&request), caller(&request));
+        let connection = connection(&request);
+        let caller = caller(&request);
         let request = request.into_inner();
         store::check_range(&request).map_err(rejected)?;
         if !request.serializable {
@@ -73,7 +74,8 @@ impl Kv for Api {
             // have been sorted.
             return Ok(self.range(request).await?.map(range_stream::single_chunk));
         }
-        let (connection, caller) = (connection(&request), caller(&request));
+        let connection = connection(&request);
+        let caller = caller(&request);
         let request = request.into_inner();
         store::check_range_stream(&request).map_err(rejected)?;
         if !request.serializable {
@@ -95,7 +97,8 @@ impl Kv for Api {
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        let (connection, caller) = (connection(&request), caller(&request));
+        let connection = connection(&request);
+        let caller = caller(&request);
         let request = request.into_inner();
         store::check_put(&request).map_err(rejected)?;
         let kib = response_memory::key_kib(request.prev_kv);
@@ -115,7 +118,8 @@ impl Kv for Api {
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        let (connection, caller) = (connection(&request), caller(&request));
+        let connection = connection(&request);
+        let caller = caller(&request);
         let request = request.into_inner();
         store::check_delete_range(&request).map_err(rejected)?;
         let kib = response_memory::range_kib(request.prev_kv, &request.range_end);
@@ -130,7 +134,8 @@ impl Kv for Api {
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let (connection, caller) = (connection(&request), caller(&request));
+        let connection = connection(&request);
+        let caller = caller(&request);
         let request = request.into_inner();
         store::check_txn(&request, self.txn_ops_max).map_err(rejected)?;
         let (permit, response) = if store::reads_only(&request) {
@@ -164,7 +169,8 @@ impl Kv for Api {
         request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
         let request = request.into_inner();
-        let (revision, physical) = (request.revision, request.physical);
+        let revision = request.revision;
+        let physical = request.physical;
         match self.node.propose(Kind::Compact(request)).await? {
             CommandResponse::Compact(response) => {
                 if physical && !self.reader.wait_cleaned(revision).await {
@@ -189,10 +195,12 @@ impl Api {
         read: impl Fn(&Reader) -> Result<T, Rejection> + Send + Sync + 'static,
     ) -> Result<(MemoryPermit, T), Status> {
         let budget = &connection.unread;
-        let (work, mut permit) = (Arc::new((estimate_size, read)), None::<MemoryPermit>);
+        let work = Arc::new((estimate_size, read));
+        let mut permit = None::<MemoryPermit>;
         loop {
-            let (reader, budget_now, work) =
-                (self.reader.clone(), budget.clone(), Arc::clone(&work));
+            let reader = self.reader.clone();
+            let budget_now = budget.clone();
+            let work = Arc::clone(&work);
             let done = self.work.read(connection.origin, is_long, move || {
                 let (estimate_size, read) = &*work;
                 // The store may have grown while this request waited for memory.

@@ -80,7 +80,8 @@ impl Lease for Leases {
         &self,
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let (connection, caller) = (connection(&request), caller(&request));
+        let connection = connection(&request);
+        let caller = caller(&request);
         let LeaseTimeToLiveRequest { id, keys } = request.into_inner();
         self.0.node.barrier().await?;
         if keys {
@@ -113,7 +114,8 @@ impl Lease for Leases {
         &self,
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
-        let (connection, caller) = (connection(&request), caller(&request));
+        let connection = connection(&request);
+        let caller = caller(&request);
         self.0.node.barrier().await?;
         let list = move |reader: &Reader| {
             reader.permit_all_leases(&caller)?;

@@ -142,8 +142,10 @@ impl Drop for QueueTicket {
         if self.stays {
             return;
         }
-        let (api, caller) = (Arc::clone(&self.api), self.caller.clone());
-        let (key, created) = (self.key.clone(), self.created);
+        let api = Arc::clone(&self.api);
+        let caller = self.caller.clone();
+        let key = self.key.clone();
+        let created = self.created;
         tokio::spawn(async move {
             if let Err(status) = api.leave(&caller, &key, created).await {
                 tracing::debug!(

@@ -122,7 +122,8 @@ impl Witness {
             None => format!("{NO_DATA}: try another member; no leader is known"),
             Some(leader) => {
                 let named = self.names.get(&leader.id).map(|name| format!("{name}, "));
-                let (named, id) = (named.unwrap_or_default(), leader.id);
+                let named = named.unwrap_or_default();
+                let id = leader.id;
                 let peers_at = &leader.address;
                 format!(
                     "{NO_DATA}: try another member, such as the leader, {named}{id:x}, with peer \

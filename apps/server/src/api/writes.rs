@@ -76,7 +76,8 @@ impl Api {
         let turn = self.work.long_commands.turn(origin).await;
         // Earlier commands may have exhausted the quota.
         self.check_quota(self.reader.cost(&command))?;
-        let (node, (answer, answered)) = (self.node.clone(), oneshot::channel());
+        let node = self.node.clone();
+        let (answer, answered) = oneshot::channel();
         tokio::spawn(async move {
             let started_at = Instant::now();
             // Fails if the caller has disconnected.

@@ -77,7 +77,8 @@ pub(super) fn read_snapshot<T>(
     source: &Store,
     read: impl FnOnce(&mut dyn Read) -> io::Result<T>,
 ) -> io::Result<T> {
-    let (mut view, (from, to)) = (source.snapshot()?, io::pipe()?);
+    let mut view = source.snapshot()?;
+    let (from, to) = io::pipe()?;
     thread::scope(|scope| {
         let writing = scope.spawn(move || {
             let mut to = BufWriter::with_capacity(BUFFER_BYTES, to);

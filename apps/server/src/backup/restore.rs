@@ -196,7 +196,8 @@ fn build(args: &RestoreArgs) -> Result<(RestoredMember, String), RestoreError> {
             .map(|member| (member.id, &member.peer_address));
         Restoration::new(own.id, members, state).cluster_token(&args.member.initial_cluster_token)
     };
-    let (url, data_dir) = (args.archive_url()?, args.data_dir());
+    let url = args.archive_url()?;
+    let data_dir = args.data_dir();
     let fill = |dir: &Path| match url {
         Some(url) => from_archive(args, url, member(""), dir),
         None => from_file(args, member, dir),
@@ -228,7 +229,8 @@ fn from_file(
     } else {
         Some(BUMP)
     };
-    let (bump, summary) = (args.bump_revision.or(usual), backup.content.summary);
+    let bump = args.bump_revision.or(usual);
+    let summary = backup.content.summary;
     let mut member = member(&format!("{:x}-{:x}", summary.revision, summary.hash));
     if let Some(by) = bump {
         member = member.first_command(bump::raise(by));
@@ -259,7 +261,8 @@ fn from_archive(
     let target = args.mode.target(args.moment.target());
     let old = replay(&archive, target, &dir.with_file_name(""))?;
     let source = old.past.machine();
-    let (own, headroom) = (source.revision(), args.bump_revision.unwrap_or(BUMP));
+    let own = source.revision();
+    let headroom = args.bump_revision.unwrap_or(BUMP);
     let branched = old.past.branch(member, own, headroom);
     let (member, Branch { id, revision }) = branched.map_err(ReplayError::from)?;
     let member = member.first_command(bump::raise(revision.saturating_sub(own)));
@@ -269,7 +272,8 @@ fn from_archive(
         |store| copy(source, store),
         |error| args.of_fill(error),
     )?;
-    let (moment, timeline) = (describe(&old), id);
+    let moment = describe(&old);
+    let timeline = id;
     let origin = DataOrigin::Archive { moment, timeline };
     Ok((cluster, revision.cast_signed(), origin, describe(&old)))
 }
@@ -283,7 +287,8 @@ fn make(
 ) -> Result<u64, RestoreError> {
     let cluster = restore_cluster(dir, member)?;
     data_dir::make_staged(&state_dir(dir))?;
-    let (mut store, (position, library)) = (Store::open(&store_file(dir))?, member.machine_at());
+    let mut store = Store::open(&store_file(dir))?;
+    let (position, library) = member.machine_at();
     let filled = fill(&mut store).and_then(|()| store.commit(position, &library));
     filled.map_err(explain)?;
     Ok(cluster)

@@ -55,7 +55,8 @@ pub(super) fn of(
     if args.witness && args.listen_dashboard_urls.is_some() {
         return Err(ConfigError::WitnessPage);
     }
-    let (http, metrics) = (&args.listen_client_http_urls, &args.listen_metrics_urls);
+    let http = &args.listen_client_http_urls;
+    let metrics = &args.listen_metrics_urls;
     let content = match http {
         Some(_) => PortServices::Grpc,
         None => PortServices::All,

@@ -191,7 +191,8 @@ impl FromArgMatches for EtcdFlags {
         };
         let mut given = Vec::from_iter(all().filter(asks_for_more).map(|(flag, _)| flag));
         let gates = matches.get_one::<String>("feature-gates");
-        let (mut checkpoints_leases, mut has_other_gates) = (false, false);
+        let mut checkpoints_leases = false;
+        let mut has_other_gates = false;
         for gate in gates.iter().flat_map(|list| list.split(',')) {
             match parse_gate(gate) {
                 Some(("LeaseCheckpoint", is_enabled)) => checkpoints_leases = is_enabled,

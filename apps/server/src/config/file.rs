@@ -38,7 +38,8 @@ fn parse(path: &Path) -> Result<(ServeArgs, Vec<String>), String> {
     let documents = YamlLoader::load_from_str(&text).map_err(|error| error.to_string())?;
     let file = documents.into_iter().next().unwrap_or(Yaml::Null);
     let serve = ServeArgs::augment_args(Command::new("serve")).args_override_self(true);
-    let (mut line, mut warnings) = (vec!["serve".to_owned()], Vec::new());
+    let mut line = vec!["serve".to_owned()];
+    let mut warnings = Vec::new();
     for (name, value) in settings(file)? {
         let mut known = serve.get_arguments();
         match known.find(|arg| arg.get_long() == Some(&name)) {

@@ -509,7 +509,8 @@ fn check_schemes(listens: &[&str], members: &[InitialMember]) -> Result<(), Conf
 }
 
 fn check_timing(args: &ServeArgs) -> Result<(), ConfigError> {
-    let (heartbeat, election) = (args.heartbeat_interval, args.election_timeout);
+    let heartbeat = args.heartbeat_interval;
+    let election = args.election_timeout;
     if election < 5 * heartbeat {
         return Err(ConfigError::Timing {
             heartbeat,
@@ -538,7 +539,8 @@ fn name_witnesses(
         {
             Some(member) => member.is_witness = true,
             None => {
-                let (name, names) = (name.into(), names(initial_members));
+                let name = name.into();
+                let names = names(initial_members);
                 return Err(ConfigError::UnknownWitness { name, names });
             }
         }

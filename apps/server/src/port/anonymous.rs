@@ -220,7 +220,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn oldest_connection_is_evicted_after_grace_period() {
-        let (all, started_at) = (AnonymousConnections::new(), Instant::now());
+        let all = AnonymousConnections::new();
+        let started_at = Instant::now();
         let user = all.add(None).await;
         user.succeed();
         let mut anonymous = Vec::new();
@@ -235,7 +236,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn flooding_address_evicts_its_own_connections() {
-        let (all, started_at) = (AnonymousConnections::new(), Instant::now());
+        let all = AnonymousConnections::new();
+        let started_at = Instant::now();
         let other = all.add(address(1)).await;
         let mut flood = Vec::new();
         for _ in 0..2 * CONNECTIONS_MAX {

@@ -45,7 +45,8 @@ impl<S: AsyncWrite + Unpin> Coalescing<S> {
     /// Performs the requested flushes until one fails. This future must run in the task that writes
     /// to the stream, because a socket wakes only one writer.
     pub fn run(&self) -> impl Future<Output = io::Result<()>> + use<S> {
-        let (state, requested) = (self.state.clone(), self.flush_requested.clone());
+        let state = self.state.clone();
+        let requested = self.flush_requested.clone();
         async move {
             loop {
                 requested.notified().await;

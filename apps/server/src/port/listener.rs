@@ -100,7 +100,8 @@ mod tests {
     async fn only_stale_socket_is_replaced() {
         let dir = std::env::temp_dir().join(format!("little-raft-socket-{}", std::process::id()));
         fs::create_dir_all(&dir).expect("temp dir should be writable");
-        let (socket, file) = (dir.join("socket"), dir.join("file"));
+        let socket = dir.join("socket");
+        let file = dir.join("file");
         fs::write(&file, "text").expect("temp dir should be writable");
         let refused = async |path: &Path| match Socket::new(path).await {
             Ok(_) => panic!("{} was replaced", path.display()),

@@ -158,7 +158,8 @@ impl Shared {
 
     /// Evicts the oldest stalled responses until `kib` KiB have been freed.
     fn evict_stalled(&self, kib: usize) {
-        let (answers, mut freed) = (lock(&self.answers), 0);
+        let answers = lock(&self.answers);
+        let mut freed = 0;
         for slot in answers.values() {
             if freed >= kib {
                 return;
@@ -414,7 +415,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stalled_responses_are_evicted_for_waiting_requests() {
-        let (first, started_at) = (MemoryBudget::new(), Instant::now());
+        let first = MemoryBudget::new();
+        let started_at = Instant::now();
         let permit = first.next().try_take(64 * MIB - 1);
         let mut slow = held(permit.expect("budget should be available"), 32 * MIB);
         let mut bodies = Vec::new();

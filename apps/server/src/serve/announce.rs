@@ -26,7 +26,8 @@ pub async fn announce(api: Arc<Api>) {
     let mut lost_at = Instant::now();
     let mut has_published = false;
     loop {
-        let (status, own) = (api.node.status(), api.own_attributes());
+        let status = api.node.status();
+        let own = api.own_attributes();
         if status.stopped.is_some() {
             return;
         }

@@ -52,7 +52,8 @@ pub(super) fn start(
 pub(super) async fn report_missing_url(api: Arc<Api>) {
     let mut warned: Option<Instant> = None;
     loop {
-        let (status, attributes) = (api.node.status(), api.reader.attributes());
+        let status = api.node.status();
+        let attributes = api.reader.attributes();
         if status.stopped.is_some() {
             return;
         }

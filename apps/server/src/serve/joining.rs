@@ -92,7 +92,8 @@ async fn report_until_rejected<M: RawStateMachine>(
     replica: &Replica<M>,
     early: &StartupGuard,
 ) -> StartError {
-    let (mut last, mut logged) = (None, None);
+    let mut last = None;
+    let mut logged = None;
     loop {
         let status = until(replica, |it| it.joining != last || it.stopped.is_some()).await;
         if status.stopped.is_some() {

@@ -129,7 +129,8 @@ fn start_logging(args: &ServeArgs) {
 
 fn log_settings(config: &Config) {
     if config.is_initialized {
-        let (id, dir) = (config.id, config.data_dir.display());
+        let id = config.id;
+        let dir = config.data_dir.display();
         tracing::info!(
             "{dir} already contains the data of member {id:x}, so the --initial-* flags are \
              ignored; use `little-raft member` to change the membership or peer URLs"
@@ -225,7 +226,8 @@ async fn serve_api(
     let announcing = tokio::spawn(announce(Arc::clone(&api)));
     tokio::spawn(dashboard::show_archive_lag(Arc::clone(&api)));
     tokio::spawn({
-        let (api, stopping) = (Arc::clone(&api), closing);
+        let api = Arc::clone(&api);
+        let stopping = closing;
         async move { api.endings.follow(&api.node, stopping).await }
     });
     let ending_leases = tokio::spawn({
@@ -242,7 +244,8 @@ async fn serve_api(
     }
     tokio::spawn(scrub::watch_file(api.reader.clone()));
     if let Some(interval) = config.scrub_interval {
-        let (reader, node) = (api.reader.clone(), api.node.clone());
+        let reader = api.reader.clone();
+        let node = api.node.clone();
         let is_dispensable = move || node.status().others_form_majority;
         tokio::spawn(scrub::run(reader, interval, is_dispensable));
     }
@@ -365,7 +368,8 @@ fn api(
 }
 
 fn tokens(config: &Config) -> Result<Tokens, ServeError> {
-    let (dir, ttl) = (&config.data_dir, config.auth_token_ttl);
+    let dir = &config.data_dir;
+    let ttl = config.auth_token_ttl;
     Ok(match &config.auth_token {
         AuthToken::Simple => Tokens::Simple(Simple::open(config.id, dir, ttl)?.into()),
         AuthToken::Jwt(args) => Tokens::Jwt(Jwt::new(args.clone())?.into()),

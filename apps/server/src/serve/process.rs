@@ -37,7 +37,8 @@ pub(super) fn serve(args: &ServeArgs) -> Result<(), ServeError> {
             return Err(ServeError::RoleMismatch { is_witness });
         }
         config = joining::corrected(&config, reason).ok_or(error)?;
-        let (id, address) = (config.id, &config.peer_address);
+        let id = config.id;
+        let address = &config.peer_address;
         tracing::info!("joining the running cluster as member {id:x} at {address}");
     }
 }

@@ -108,7 +108,8 @@ impl StartupGuard {
                     () = waiting.closed() => return,
                 };
                 let Some(client) = client else { return };
-                let (waiting, phase) = (waiting.clone(), phase.clone());
+                let waiting = waiting.clone();
+                let phase = phase.clone();
                 tokio::spawn(async move {
                     if let Some(client) = answer_early(client, phase).await {
                         // Sending fails only if the server has stopped in the meantime.

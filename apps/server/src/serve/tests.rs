@@ -100,7 +100,8 @@ async fn scrub_finds_corruption_in_unread_data() {
     assert_eq!(reader.scrub(Default::default(), 1 << 20).unwrap(), None);
     file.rot();
     // The repair is postponed once, and the store must stay usable in the meantime.
-    let (usable, checks) = (reader.clone(), Arc::new(AtomicUsize::new(0)));
+    let usable = reader.clone();
+    let checks = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&checks);
     let is_dispensable =
         move || usable.failure().is_none() && counted.fetch_add(1, Ordering::SeqCst) > 0;

@@ -403,10 +403,12 @@ impl DiskView {
     /// Returns the corrupt records with their unverified keys, and the checksum of the others.
     pub(super) fn find_corrupt(&self) -> Result<(Vec<CorruptRecord>, Sum), StoreError> {
         self.health.attempt("read", || {
-            let (mut corrupt, mut intact) = (Vec::new(), Sum::default());
+            let mut corrupt = Vec::new();
+            let mut intact = Sum::default();
             for entry in self.records.iter()? {
                 let (key, stored) = entry?;
-                let ((main, sub), stored) = (key.value(), stored.value());
+                let (main, sub) = key.value();
+                let stored = stored.value();
                 let revision = Revision { main, sub };
                 match Record::decode(revision, stored) {
                     Some(_) => intact.add(stored),
@@ -460,7 +462,8 @@ impl Records<'_> {
     }
 
     fn read(&mut self) -> Result<Option<(Revision, Record)>, StoreError> {
-        let (range, sum) = (&mut self.range, &mut self.sum);
+        let range = &mut self.range;
+        let sum = &mut self.sum;
         let stored = self.health.attempt("read", || {
             let Some(entry) = range.next() else {
                 return Ok(None);

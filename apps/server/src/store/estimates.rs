@@ -32,7 +32,8 @@ impl Reader {
         };
         let keys = state.index.range(range, revision);
         let selected = keys.filter(|(_, version)| passes(request, version));
-        let (mut sum, mut largest) = (0, 0);
+        let mut sum = 0;
+        let mut largest = 0;
         for (key, version) in selected.take(wanted(request)) {
             let bytes = if request.keys_only {
                 (HEADER_BYTES + key.len()) as u64

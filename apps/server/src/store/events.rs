@@ -249,7 +249,9 @@ fn page(
     records: impl Iterator<Item = Result<(Revision, Record), StoreError>>,
     upto: i64,
 ) -> Result<(Vec<MatchedRecord>, i64), StoreError> {
-    let (mut found, mut bytes, mut last) = (Vec::new(), 0, 0);
+    let mut found = Vec::new();
+    let mut bytes = 0;
+    let mut last = 0;
     for (count, record) in records.enumerate() {
         let (revision, record) = record?;
         let is_full = bytes > PAGE_BYTES || count > PAGE_RECORDS;
@@ -275,7 +277,8 @@ fn page(
 /// Returns the number and total size of the records that fit in one batch. The first revision is
 /// always included.
 fn fitting(written: &[MatchedRecord]) -> (usize, usize) {
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     for revision in written.chunk_by(|one, next| one.revision.main == next.revision.main) {
         let more = revision.iter().map(MatchedRecord::bytes).sum::<usize>();
         if count > 0 && bytes + more > PAGE_BYTES {

@@ -244,7 +244,8 @@ impl Execution<'_> {
                 Ok(None)
             }
         };
-        let (value_kept, lease_kept) = (kept(request.ignore_value)?, kept(request.ignore_lease)?);
+        let value_kept = kept(request.ignore_value)?;
+        let lease_kept = kept(request.ignore_lease)?;
         let newest = self.state.index.at(&request.key, self.next.main);
         let record = Record {
             key: request.key,

@@ -216,7 +216,8 @@ impl Index {
         upto: i64,
         max_count: usize,
     ) -> Option<Vec<Version>> {
-        let (mut found, mut count) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut count = 0;
         for (_, versions) in self.all(range) {
             let end = known_at(versions, upto);
             let first = known_at(versions, from - 1).min(end);

@@ -167,7 +167,8 @@ impl Drop for Maintenance {
 }
 
 fn work(shared: &Shared, signal: &Signal, mut shrinking: Defragmenter) {
-    let (mut continues, mut is_more) = (true, false);
+    let mut continues = true;
+    let mut is_more = false;
     while continues {
         if !is_more {
             shared.disk.space().maintain_reserve();

@@ -368,7 +368,8 @@ impl DurableStateMachine for Store {
         let mut state = self.shared().write();
         let compacted = state.compacted > state.committed.compacted;
         state.committed = state.point(upto, library);
-        let (recent_bytes, revision) = (state.recent_bytes, state.revision);
+        let recent_bytes = state.recent_bytes;
+        let revision = state.revision;
         let first_lease_end = state.leases.ends.first();
         drop(state);
         self.shared().announce(revision, first_lease_end);
@@ -382,7 +383,8 @@ impl DurableStateMachine for Store {
     }
 
     fn is_empty(&self) -> io::Result<bool> {
-        let (state, empty) = (self.shared().read(), Checkpoint::default());
+        let state = self.shared().read();
+        let empty = Checkpoint::default();
         Ok(
             state.committed.revision == empty.revision
                 && state.committed.registry == empty.registry,

@@ -342,7 +342,8 @@ impl Reader {
     /// password has changed.
     pub fn permit_renewals(&self, caller: &Caller, leases: &[i64]) -> Result<(), Rejection> {
         let state = self.shared.read();
-        let (auth, mut caller) = (&state.auth, caller.clone());
+        let auth = &state.auth;
+        let mut caller = caller.clone();
         let user = auth.user(&caller.user);
         if user.is_some_and(|user| user.since <= caller.auth_revision) {
             caller.auth_revision = auth.revision;

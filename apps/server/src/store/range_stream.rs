@@ -117,7 +117,8 @@ impl RangeStream {
         let state = self.reader.shared.read();
         let revision = Horizon::at(&state.committed).resolve(self.rest.revision)?;
         let mut keys = state.index.range(range, revision);
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         let next = loop {
             let Some((key, version)) = keys.next() else {
                 break None;

@@ -73,7 +73,8 @@ mod tests {
             ..MemberAttributes::default()
         };
         let members: Attributes = [(1, one(1)), (7, one(7))].into();
-        let (id, ttl) = (-5, 60);
+        let id = -5;
+        let ttl = 60;
         let registry = Registry {
             members: members.into(),
             auth: Auth {

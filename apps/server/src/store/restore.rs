@@ -98,7 +98,8 @@ impl Store {
         state: State,
         show_records: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
-        let (revision, first_lease_end) = (state.revision, state.leases.ends.first());
+        let revision = state.revision;
+        let first_lease_end = state.leases.ends.first();
         let mut current = self.shared().write();
         show_records()?;
         let former = mem::replace(&mut *current, state);

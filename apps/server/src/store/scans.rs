@@ -175,7 +175,8 @@ mod tests {
 
     #[test]
     fn scan_that_blocked_a_write_delays_the_next_scan() {
-        let (walks, long) = (LongScans::default(), Duration::from_millis(20));
+        let walks = LongScans::default();
+        let long = Duration::from_millis(20);
         drop(walks.turn());
         assert_eq!(*walks.not_before.lock().unwrap(), None);
         let mut turn = walks.turn();

@@ -41,7 +41,8 @@ impl Reader {
         if from == Revision::default() {
             drop_from_page_cache(&disk.health().path);
         }
-        let (view, mut read) = (disk.isolated_view()?, 0);
+        let view = disk.isolated_view()?;
+        let mut read = 0;
         for stored in view.records_from(from)? {
             let (revision, record) = stored?;
             read += HEADER_BYTES + record.key.len() + record.value.len();

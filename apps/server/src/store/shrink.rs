@@ -70,7 +70,8 @@ impl Defragmenter {
     }
 
     fn is_worthwhile(&self, shared: &Shared) -> bool {
-        let (bytes, records) = (shared.disk.file_bytes(), shared.read().bytes);
+        let bytes = shared.disk.file_bytes();
+        let records = shared.read().bytes;
         bytes > WASTE * records + SPARE_BYTES
             && bytes >= 2 * self.bytes_after
             && Instant::now() >= self.rests_until
@@ -156,7 +157,8 @@ impl Copy {
     /// Copies the next batch of records. Returns whether the copy is complete.
     fn next(&mut self, old: &Disk) -> Result<bool, StoreError> {
         let view = old.view()?;
-        let (mut portion, mut bytes) = (Vec::new(), 0);
+        let mut portion = Vec::new();
+        let mut bytes = 0;
         for record in view.records_from(self.next)? {
             let (revision, record) = record?;
             bytes += record.bytes();

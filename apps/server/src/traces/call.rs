@@ -60,7 +60,8 @@ impl CallSpan {
 
     /// Ends the span with a gRPC status code.
     pub(crate) fn end(&mut self, code: usize) {
-        let (span, name) = (&mut self.0, CODES.get(code).unwrap_or(&"UNKNOWN"));
+        let span = &mut self.0;
+        let name = CODES.get(code).unwrap_or(&"UNKNOWN");
         span.set_attribute(KeyValue::new("rpc.response.status_code", *name));
         if FAILURES.iter().any(|failure| *failure as usize == code) {
             span.set_status(Status::error(*name));

@@ -126,7 +126,8 @@ impl Source {
         may_be_large: bool,
         is_short: bool,
     ) -> Result<Option<Events>, Status> {
-        let (reader, wanted) = (self.reader.clone(), wanted.clone());
+        let reader = self.reader.clone();
+        let wanted = wanted.clone();
         let read = move || match reader.events(&wanted, from, may_be_large) {
             Ok(events) => Ok(Some(events)),
             Err(Rejection::Compacted) => Ok(None),

@@ -380,7 +380,8 @@ fn wanted(request: &WatchCreateRequest) -> EventFilter {
 }
 
 fn split(events: Vec<Event>) -> Vec<Vec<Event>> {
-    let (mut parts, mut bytes) = (vec![Vec::new()], 0);
+    let mut parts = vec![Vec::new()];
+    let mut bytes = 0;
     for event in events {
         let length = event.encoded_len();
         if bytes > 0 && bytes + length > FRAGMENT_BYTES {

@@ -65,7 +65,8 @@ impl Copy {
 /// compacted.
 async fn read(hub: &Hub, mailbox: &Mailbox) -> Option<Vec<i64>> {
     hub.reach(hub.revisions().0).await;
-    let (mut revisions, mut next) = (Vec::new(), mailbox.take().await.1);
+    let mut revisions = Vec::new();
+    let mut next = mailbox.take().await.1;
     while next <= hub.seen() {
         let (events, _) = hub.source.next(&EventFilter::all(), next).await.unwrap()?;
         let written = events.events.iter().filter_map(|event| event.kv.as_ref());
@@ -79,7 +80,8 @@ async fn read(hub: &Hub, mailbox: &Mailbox) -> Option<Vec<i64>> {
 /// records.
 #[tokio::test]
 async fn watch_continues_across_snapshot_install() {
-    let (mut here, mut ahead) = (Copy::with_puts(3), Copy::with_puts(50_000));
+    let mut here = Copy::with_puts(3);
+    let mut ahead = Copy::with_puts(50_000);
     let hub = Arc::new(Hub::new(here.store.reader(), Duration::from_secs(1)));
     let mailbox = hub.open();
     assert!(hub.add(&EventFilter::all(), 0, &mailbox));
@@ -144,7 +146,8 @@ async fn large_response_holds_a_memory_permit() {
 async fn watch_reads_events_dispatched_before_seen_is_updated() {
     let mut copy = Copy::with_puts(0);
     let hub = Hub::new(copy.store.reader(), Duration::from_secs(1));
-    let (mailbox, wanted) = (hub.open(), EventFilter::all());
+    let mailbox = hub.open();
+    let wanted = EventFilter::all();
     assert!(hub.add(&wanted, 0, &mailbox));
     for key in ["a", "b", "c", "d", "e"] {
         copy.apply(Kind::Put(PutRequest {
@@ -159,7 +162,8 @@ async fn watch_reads_events_dispatched_before_seen_is_updated() {
     for revision in 2..=6 {
         mailbox.put(0, revision);
     }
-    let (mut received, mut next) = (Vec::new(), 2);
+    let mut received = Vec::new();
+    let mut next = 2;
     while mailbox.has(0) {
         let due = mailbox.take().await;
         let read = hub.read(&mailbox, due, &wanted, &mut next).await.unwrap();

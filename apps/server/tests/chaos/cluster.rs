@@ -232,7 +232,8 @@ impl Cluster {
         self.named += 1;
         let peer = address.peer();
         let added = self.with_client(place, |client| {
-            let (name, peer) = (address.name.clone(), peer.clone());
+            let name = address.name.clone();
+            let peer = peer.clone();
             async move {
                 if by_witness {
                     client.add_witness(&name, &peer).await
@@ -253,7 +254,8 @@ impl Cluster {
             .collect();
         entries.push(address.entry());
         let name = address.name.clone();
-        let (cluster, witness) = (entries.join(","), by_witness.then_some(&name[..]));
+        let cluster = entries.join(",");
+        let witness = by_witness.then_some(&name[..]);
         let mut member = Member::new(address, &self.folder, &cluster, "existing", witness);
         member.id = id;
         if place < SMALL_DISKS {

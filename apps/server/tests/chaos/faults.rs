@@ -105,11 +105,13 @@ impl Fault {
             }
             Self::OneWay => one_way(cluster, prominent, &rest, random),
             Self::Bridge => {
-                let (left, right) = (&places[1..3], &places[3..]);
+                let left = &places[1..3];
+                let right = &places[3..];
                 let passage = closed(random);
                 close(cluster, left, right, passage);
                 close(cluster, right, left, passage);
-                let (left, right) = (named(cluster, left), named(cluster, right));
+                let left = named(cluster, left);
+                let right = named(cluster, right);
                 format!(
                     "only {} reaches both {left} and {right}: {passage:?}",
                     cluster.name(one)

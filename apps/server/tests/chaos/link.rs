@@ -82,7 +82,8 @@ impl LinkWatch {
     }
 
     async fn becomes(&mut self, passage: LinkState) {
-        let (from, to) = (self.from, self.to);
+        let from = self.from;
+        let to = self.to;
         let is_so = |links: &Links| links.get(from, to).passage == passage;
         // This cannot fail, because the network outlives its connections.
         drop(self.links.wait_for(is_so).await);

@@ -54,7 +54,8 @@ fn five_servers_stay_linearizable_under_faults() {
     match ended {
         Ok(seen) => println!("{journal}\nseed {}: {seen}", settings.seed),
         Err(reason) => {
-            let (kept, command) = (folder.0.clone(), settings.command());
+            let kept = folder.0.clone();
+            let command = settings.command();
             std::mem::forget(folder);
             panic!(
                 "injected faults:\n{journal}\n{reason}\n\nserver logs: {}\nto reproduce: \

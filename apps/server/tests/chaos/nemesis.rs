@@ -119,7 +119,8 @@ impl Nemesis {
             };
             let id = self.cluster.members[to].id;
             let moved = self.cluster.client(leader).move_leader(id).await;
-            let (from, to) = (self.cluster.name(leader), self.cluster.name(to));
+            let from = self.cluster.name(leader);
+            let to = self.cluster.name(to);
             self.note(&match moved {
                 Ok(()) => format!("{from} transferred leadership to {to}"),
                 Err(status) => format!(

@@ -46,7 +46,8 @@ impl Network {
         let public = listener.local_addr()?.port();
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
-        let (links, mut random) = (self.links.subscribe(), self.random.branch());
+        let links = self.links.subscribe();
+        let mut random = self.random.branch();
         let target = SocketAddr::from(([127, 0, 0, 1], private));
         let servers = Arc::clone(&self.servers);
         servers.targets.lock().unwrap().insert(public, target);

@@ -34,7 +34,8 @@ async fn scenario() {
         .leader()
         .await
         .expect("cluster should have a leader");
-    let (other, cut_off) = ((leader + 1) % COUNT, (leader + 2) % COUNT);
+    let other = (leader + 1) % COUNT;
+    let cut_off = (leader + 2) % COUNT;
     let recorder = Recorder { cluster, journal };
     let mut history = vec![recorder.call(other, Call::Put { value: 1 }).await];
     history.push(recorder.call(cut_off, Call::Get).await);

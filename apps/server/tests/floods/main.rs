@@ -94,13 +94,15 @@ async fn is_fast_enough(way: &str, time: Duration) -> Result<bool, Status> {
         "{way}: {} bytes",
         meanwhile.memory
     );
-    let (mut line, mut holds) = (format!("{way}:"), true);
+    let mut line = format!("{way}:");
+    let mut holds = true;
     for (before, meanwhile) in before.medians.into_iter().zip(meanwhile.medians) {
         let slower = meanwhile.div_duration_f64(before);
         line += &format!(" {before:.2?} -> {meanwhile:.2?} ({slower:.1} times);");
         holds &= slower <= SLOWER_MAX;
     }
-    let (slowest, mib) = (meanwhile.slowest, meanwhile.memory >> 20);
+    let slowest = meanwhile.slowest;
+    let mib = meanwhile.memory >> 20;
     let verdict = if holds { "" } else { ": TOO SLOW" };
     println!("{line} {slowest:.0?}; {mib} MiB{verdict}");
     Ok(holds)
@@ -150,8 +152,10 @@ struct Measurements {
 /// Sends reads and writes for the duration `time`, then checks that a new client can connect,
 /// authenticate, read and write.
 async fn measure(server: &Server, time: Duration) -> Result<Measurements, Status> {
-    let (mut client, started_at) = (WellBehavedClient::connect(server).await?, Instant::now());
-    let (mut rounds, mut memory) = (Vec::new(), 0);
+    let mut client = WellBehavedClient::connect(server).await?;
+    let started_at = Instant::now();
+    let mut rounds = Vec::new();
+    let mut memory = 0;
     while started_at.elapsed() < time {
         rounds.push(client.round().await?);
         memory = memory.max(server.memory());

@@ -45,7 +45,8 @@ pub async fn add_users(channel: &Channel) {
         auth.user_add(user).await.expect("user should be added");
         let role = AuthRoleAddRequest { name: name.into() };
         auth.role_add(role).await.expect("role should be added");
-        let (user, role) = (name.into(), name.into());
+        let user = name.into();
+        let role = name.into();
         let granted = auth.user_grant_role(AuthUserGrantRoleRequest { user, role });
         granted.await.expect("role should be granted");
     }
@@ -72,7 +73,8 @@ pub async fn log_in(channel: &Channel, name: &str) -> String {
 }
 
 pub fn login(name: &str, password: &str) -> AuthenticateRequest {
-    let (name, password) = (name.into(), password.into());
+    let name = name.into();
+    let password = password.into();
     AuthenticateRequest { name, password }
 }
 
@@ -175,7 +177,8 @@ pub async fn call(
 
 /// Reads a response to the end and returns the number of messages.
 pub async fn count_messages(answer: Body) -> Result<usize, Status> {
-    let (bytes, mut count) = (answer.collect().await?.to_bytes(), 0);
+    let bytes = answer.collect().await?.to_bytes();
+    let mut count = 0;
     let mut rest = &bytes[..];
     while let Some(([_flag, length @ ..], behind)) = rest.split_first_chunk::<5>() {
         rest = &behind[u32::from_be_bytes(*length) as usize..];

@@ -57,8 +57,10 @@ struct ProgressRequest {
 
 /// Requests progress periodically and returns the maximum response time.
 async fn listen(mut watches: Watches, client: Client, backlog: &Semaphore) -> Duration {
-    let (mut requests, mut notified) = (VecDeque::<ProgressRequest>::new(), 0);
-    let (mut answers, mut longest) = (0, Duration::ZERO);
+    let mut requests = VecDeque::<ProgressRequest>::new();
+    let mut notified = 0;
+    let mut answers = 0;
+    let mut longest = Duration::ZERO;
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while answers < ANSWERS {
@@ -106,7 +108,8 @@ fn progress_is_reported_while_all_watches_are_busy() {
     block_on(async {
         let mut watches = Watches::open(server.channel().await).await;
         for prefix in 0..PREFIXES {
-            let (first, end) = (format!("{prefix:03}/"), format!("{prefix:03}0"));
+            let first = format!("{prefix:03}/");
+            let end = format!("{prefix:03}0");
             watches.watch(watch(&first, &end, 0)).await;
         }
         let prefixes: Vec<usize> = (0..PREFIXES).collect();

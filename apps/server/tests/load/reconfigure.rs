@@ -68,7 +68,9 @@ fn twenty_kills_during_reconfiguration_lose_no_writes() {
     block_on(async {
         let mut three = TestCluster::start(&OFTEN_KILLED).await;
         let writer = three.write(LANES);
-        let (mut cycle, mut kills, mut lasts) = (0, 0, CHANGE);
+        let mut cycle = 0;
+        let mut kills = 0;
+        let mut lasts = CHANGE;
         while kills < KILLS {
             three.more(&writer, 20).await;
             let leader = three.all_follow().await;

@@ -137,7 +137,8 @@ fn replica_of_another_cluster_is_rejected() {
 fn proposals_beyond_queue_limit_are_rejected() {
     block_on(async {
         let mut three = TestCluster::described(&[]);
-        let (alone, others) = (0, 1..COUNT);
+        let alone = 0;
+        let others = 1..COUNT;
         // This extends the request timeout to 45 s. On a busy host, filling the queue and restarting
         // the others can take longer than the default.
         three
@@ -156,7 +157,8 @@ fn proposals_beyond_queue_limit_are_rejected() {
         let mut puts = tokio::task::JoinSet::new();
         let value = Bytes::from(vec![b'x'; 1 << 20]);
         for number in 0..80 {
-            let (channel, value) = (channel.clone(), value.clone());
+            let channel = channel.clone();
+            let value = value.clone();
             puts.spawn(async move {
                 let key = format!("waits/{number:02}");
                 let request = PutRequest {
@@ -179,7 +181,9 @@ fn proposals_beyond_queue_limit_are_rejected() {
         assert_eq!(rejected.message(), "etcdserver: too many requests");
         others.for_each(|which| three.replicas.start(which));
         // Every write completes, even if the leader that appended it to the log is then replaced.
-        let (mut done, mut rejected, started_at) = (Vec::new(), vec![first.0], Instant::now());
+        let mut done = Vec::new();
+        let mut rejected = vec![first.0];
+        let started_at = Instant::now();
         while let Some(put) = puts.join_next().await {
             let (key, answer) = put.expect("task should not panic");
             match answer {

@@ -96,7 +96,8 @@ fn single_key_responses_count_toward_global_limit() {
             key: "key".into(),
             ..RangeRequest::default()
         };
-        let (mut unread, started_at) = (Vec::new(), std::time::Instant::now());
+        let mut unread = Vec::new();
+        let started_at = std::time::Instant::now();
         for _ in 0..11 {
             let client = zero_window_client(&server).await;
             for _ in 0..100 {

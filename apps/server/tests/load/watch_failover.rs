@@ -43,7 +43,8 @@ fn keys(number: usize) -> [String; TOGETHER] {
 /// acknowledged revision.
 fn write(clients: &[Client]) -> (JoinHandle<()>, Arc<AtomicI64>) {
     let newest = Arc::new(AtomicI64::new(0));
-    let (clients, told) = (clients[..COUNT].to_vec(), Arc::clone(&newest));
+    let clients = clients[..COUNT].to_vec();
+    let told = Arc::clone(&newest);
     let writing = tokio::spawn(async move {
         for number in 0.. {
             let put = |key: String| RequestOp {
@@ -156,7 +157,8 @@ fn watcher_switching_members_receives_each_revision_once() {
         let (writing, newest) = write(&three.clients);
         let clients = three.clients.clone();
         let watcher = tokio::spawn(async move {
-            let (mut received, mut moves) = (ReceivedEvents::new(), 0);
+            let mut received = ReceivedEvents::new();
+            let mut moves = 0;
             // If the member was killed, move on to the next one.
             while !matches!(
                 listen(&clients[moves % COUNT], &mut received).await,

@@ -71,7 +71,8 @@ impl Accounts {
     }
 
     pub fn grant(&self, user: &str, role: &str) {
-        let (user, role) = (user.into(), role.into());
+        let user = user.into();
+        let role = role.into();
         let request = AuthUserGrantRoleRequest { user, role };
         self.send(async |auth| auth.user_grant_role(request.clone()).await);
     }
@@ -98,7 +99,8 @@ impl Accounts {
     }
 
     pub fn root_token(&self) -> String {
-        let (name, password) = ("root".into(), "secret".into());
+        let name = "root".into();
+        let password = "secret".into();
         let request = AuthenticateRequest { name, password };
         let response = self.send(async |auth| auth.authenticate(request.clone()).await);
         response.token

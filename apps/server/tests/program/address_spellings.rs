@@ -5,7 +5,8 @@ use crate::ctl::{rejected, soon};
 
 /// Adds a member by host name, then starts it with its IP address using `start`.
 fn joins_by_its_address(start: impl Fn(&str, &str) -> Server) {
-    let (first, port) = (Server::ours(), free_port());
+    let first = Server::ours();
+    let port = free_port();
     soon(&first.client_url, &["put", "key", "value"]);
     let added = format!("http://LocalHost:{port}");
     soon(

@@ -114,7 +114,8 @@ fn restore_undoes_accidental_deletion_of_all_keys() {
     let mut three = Server::three_with(&[&archive.flags()[..], &often].concat());
     let all = endpoints(&three);
     archive.put(&all, "good");
-    let (good, good_revision) = (Utc::after(SystemTime::now()).to_string(), revision(&all));
+    let good = Utc::after(SystemTime::now()).to_string();
+    let good_revision = revision(&all);
     let is_over = || archive.look(&["get", "key", "--at", &good]).is_ok();
     until("the cluster's clock to pass that time", is_over);
     soon(&all, &["del", "--prefix", ""]);
@@ -295,7 +296,8 @@ fn recovered_cluster_continues_above_all_archived_revisions() {
 
 #[test]
 fn archive_lag_is_reported_in_status_metrics_dashboard_and_log() {
-    let (archive, page) = (Archive::new(), format!("127.0.0.1:{}", free_port()));
+    let archive = Archive::new();
+    let page = format!("127.0.0.1:{}", free_port());
     let in_the_way = std::path::Path::new(&archive.url)
         .parent()
         .expect("path should have a parent");

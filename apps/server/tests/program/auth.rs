@@ -164,7 +164,8 @@ async fn prepare(auth: &mut AuthClient<Channel>, transcript: &mut Transcript) ->
 async fn scenario(channel: Channel) -> Vec<String> {
     let mut transcript = Transcript::default();
     let mut auth = AuthClient::new(channel.clone());
-    let (mut kv, mut lease) = (KvClient::new(channel.clone()), LeaseClient::new(channel));
+    let mut kv = KvClient::new(channel.clone());
+    let mut lease = LeaseClient::new(channel);
     let (root, ann) = prepare(&mut auth, &mut transcript).await;
     for (name, password) in [("ann", "b"), ("nobody", "a"), ("", "")] {
         let answer = auth.authenticate(login(name, password)).await;
@@ -568,7 +569,8 @@ fn user_without_password_cannot_authenticate() {
 #[test]
 fn unusual_passwords_and_permissions_match_etcd() {
     compare(async |channel: Channel| {
-        let (mut auth, mut transcript) = (AuthClient::new(channel.clone()), Transcript::default());
+        let mut auth = AuthClient::new(channel.clone());
+        let mut transcript = Transcript::default();
         let (root, _) = prepare(&mut auth, &mut Transcript::default()).await;
         let eve = AuthUserAddRequest {
             options: Some(UserAddOptions { no_password: true }),

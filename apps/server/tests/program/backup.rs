@@ -16,7 +16,8 @@ const BUMP: i64 = 1_000_000_000;
 
 pub fn logged(args: &[&str]) -> (Option<i32>, String, String) {
     let ended = ctl(args);
-    let (out, error) = (text(&ended.stdout), text(&ended.stderr));
+    let out = text(&ended.stdout);
+    let error = text(&ended.stderr);
     (ended.status.code(), out, error)
 }
 
@@ -146,7 +147,8 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
         server.restart();
     }
     for n in 0..30 {
-        let (key, value) = (format!("key{n}"), format!("value{n}"));
+        let key = format!("key{n}");
+        let value = format!("value{n}");
         assert_eq!(soon(&all, &["get", &key]), format!("{key}\n{value}\n"));
     }
     // The new cluster never reuses a revision of the old cluster, so a client that has cached an

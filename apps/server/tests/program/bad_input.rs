@@ -39,7 +39,8 @@ fn port_in_use_is_reported() {
 #[test]
 fn directory_in_use_is_rejected() {
     let kept = SeededServer::running();
-    let (client, peer) = (free_url(), free_url());
+    let client = free_url();
+    let peer = free_url();
     let ended = kept.refused_with(&[
         ("--listen-client-urls", &client),
         ("--listen-peer-urls", &peer),
@@ -93,7 +94,8 @@ fn data_directory_overrides_initial_flags() {
         kept.is_intact();
         kept.0.kill();
     }
-    let (logged, data) = (kept.0.logged(), kept.data());
+    let logged = kept.0.logged();
+    let data = kept.data();
     let decides = format!("{} already contains the data of member ", data.display());
     assert_eq!(logged.matches(&decides).count(), 8, "{logged}");
     assert!(logged.contains("this replica runs alone"), "{logged}");
@@ -216,7 +218,8 @@ fn torn_tail_is_truncated() {
     torn[end + 24..].fill(0);
     fs::write(&path, torn).expect("file should be writable");
     kept.is_intact();
-    let (path, logged) = (path.display(), kept.0.logged());
+    let path = path.display();
+    let logged = kept.0.logged();
     let cut = format!("truncated a torn write at byte {end} of {path}; it was never acknowledged");
     assert!(logged.contains(&cut), "no {cut:?} in: {logged}");
 }
@@ -224,7 +227,8 @@ fn torn_tail_is_truncated() {
 #[test]
 fn missing_segment_is_reported_as_corruption() {
     let mut kept = SeededServer::killed();
-    let (path, aside) = (kept.segment(), kept.data().join("aside"));
+    let path = kept.segment();
+    let aside = kept.data().join("aside");
     fs::rename(&path, &aside).expect("rename should succeed");
     let ended = kept.refused_with(&[]);
     ended.with(3, &[&path.display().to_string(), "is corrupt", "missing"]);

@@ -85,7 +85,8 @@ async fn ranges(kv: &mut KvClient<Channel>, transcript: &mut Transcript) {
 }
 
 async fn leases(channel: Channel, transcript: &mut Transcript) {
-    let (mut lease, mut kv) = (LeaseClient::new(channel.clone()), KvClient::new(channel));
+    let mut lease = LeaseClient::new(channel.clone());
+    let mut kv = KvClient::new(channel);
     for id in [0, 5, -5] {
         transcript.record(
             "revoke",
@@ -254,7 +255,8 @@ fn expired_token_is_rejected() {
     let server = Server::ours_with(&[&CHEAP_PASSWORDS[..], &["--auth-token-ttl=1"]].concat());
     block_on(async {
         let channel = server.channel().await;
-        let (mut auth, mut kv) = (AuthClient::new(channel.clone()), KvClient::new(channel));
+        let mut auth = AuthClient::new(channel.clone());
+        let mut kv = KvClient::new(channel);
         let root = AuthUserAddRequest {
             name: "root".into(),
             password: "r".into(),

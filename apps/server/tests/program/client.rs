@@ -68,7 +68,8 @@ fn only_timed_out_writes_have_unknown_outcome() {
     let request = ["--endpoints", &address, "--command-timeout=200ms"];
     let get = ctl(&[&request[..], &["get", "key"]].concat());
     let put = ctl(&[&request[..], &["put", "key", "x"]].concat());
-    let (get, put) = (text(&get.stderr), text(&put.stderr));
+    let get = text(&get.stderr);
+    let put = text(&put.stderr);
     assert!(get.contains("request timed out"), "{get}");
     assert!(!get.contains("the outcome is unknown"), "{get}");
     assert!(put.contains("the outcome is unknown"), "{put}");

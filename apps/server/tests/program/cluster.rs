@@ -103,7 +103,8 @@ fn leader_transfers_leadership_before_it_stops_serving() {
             let mut servers = Server::three();
             let mut leader = servers.remove(leader(&servers).await);
             put(&servers, 0, "before").await;
-            let (mut kv, before) = (servers[0].kv().await, leader.logged().len());
+            let mut kv = servers[0].kv().await;
+            let before = leader.logged().len();
             leader.request_stop();
             while leader.exit_status().is_none() {
                 let request = PutRequest {
@@ -171,7 +172,8 @@ fn a_replica_listens_on_all_its_peer_urls() {
     let mut server = Server::ours();
     block_on(put(std::slice::from_ref(&server), 0, "key"));
     server.kill();
-    let (first, second) = (server.flag("--listen-peer-urls"), free_url());
+    let first = server.flag("--listen-peer-urls");
+    let second = free_url();
     server.set_flag("--listen-peer-urls", &format!("{first},{second}"));
     server.restart();
     let joiner = Server::joining_at("two", &free_url(), &second);

@@ -50,7 +50,8 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
 /// Repeats a command until it succeeds and returns its output. The output is empty if the command
 /// is not idempotent and an attempt that timed out has taken effect.
 pub fn soon(endpoints: &str, args: &[&str]) -> String {
-    let (mut printed, mut has_timed_out) = (String::new(), false);
+    let mut printed = String::new();
+    let mut has_timed_out = false;
     until(&format!("{args:?}"), || {
         let output = ctl_at(endpoints, args);
         let error = text(&output.stderr);

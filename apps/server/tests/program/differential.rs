@@ -89,9 +89,11 @@ fn compare(name: &str, steps: Vec<Step>) {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
-    let (etcd, ours) = (Server::etcd(Path::new(&etcd)), Server::ours());
+    let etcd = Server::etcd(Path::new(&etcd));
+    let ours = Server::ours();
     let differences = bound::block_on(async {
-        let (mut etcd, mut ours) = (etcd.kv().await, ours.kv().await);
+        let mut etcd = etcd.kv().await;
+        let mut ours = ours.kv().await;
         let mut differences = Vec::new();
         for (number, step) in steps.into_iter().enumerate() {
             let theirs = answer(&mut etcd, step.clone());

@@ -117,7 +117,8 @@ fn directory_with_the_former_layout_is_left_untouched() {
 #[test]
 fn permission_error_includes_path_and_hint() {
     let mut kept = SeededServer::killed();
-    let (data, closed) = (kept.data(), kept.0.folder.0.join("closed"));
+    let data = kept.data();
+    let closed = kept.0.folder.0.join("closed");
     fs::create_dir(&closed).expect("directory should be created");
     let parts = [
         (data.join("state/store.redb"), 0o400, &data),
@@ -135,10 +136,8 @@ fn permission_error_includes_path_and_hint() {
         let data = data.display().to_string();
         let rejected = run_unprivileged(&kept.args_with(&[("--data-dir", &data)]));
         fs::set_permissions(&part, before).expect("permissions should be changed");
-        let (part, advice) = (
-            part.display().to_string(),
-            "check its owner and permissions",
-        );
+        let part = part.display().to_string();
+        let advice = "check its owner and permissions";
         rejected.with(1, &[&part, "Permission denied", advice]);
     }
     kept.is_intact();

@@ -27,7 +27,8 @@ fn send_request(address: &str, line: &str, headers: &[&str], body: &str) -> Stri
     stream
         .set_read_timeout(Some(BOUND))
         .expect("timeout should be set");
-    let (headers, length) = (headers.join("\r\n"), body.len());
+    let headers = headers.join("\r\n");
+    let length = body.len();
     let request = format!(
         "{line} HTTP/1.1\r\n{headers}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
     );
@@ -99,7 +100,8 @@ fn cross_origin_requests_require_cors_flag() {
         let headers = [&[form], headers].concat();
         send_request(server.address(), "POST /v3/kv/put", &headers, PUT_JSON)
     };
-    let (closed, open) = (started(&[]), started(&[&format!("--cors={FRIEND}")]));
+    let closed = started(&[]);
+    let open = started(&[&format!("--cors={FRIEND}")]);
     for server in [&closed, &open] {
         for headers in [
             [LOCAL, "Origin: http://evil.example"],
@@ -119,7 +121,8 @@ fn cross_origin_requests_require_cors_flag() {
 
 #[test]
 fn http_restrictions_match_etcd() {
-    let (cors, origin) = (format!("--cors={FRIEND}"), format!("Origin: {FRIEND}"));
+    let cors = format!("--cors={FRIEND}");
+    let origin = format!("Origin: {FRIEND}");
     let restricting = [
         &cors,
         "--host-whitelist=localhost,::1",
@@ -128,7 +131,8 @@ fn http_restrictions_match_etcd() {
     let open = ["--cors=*", "--host-whitelist=*", "--enable-grpc-gateway"];
     let evil = "Host: evil.example";
     let check = |start: &dyn Fn(&[&str]) -> Server| {
-        let (restricted, open) = (start(&restricting), start(&open));
+        let restricted = start(&restricting);
+        let open = start(&open);
         assert!(
             !has_key(&restricted) && !has_key(&open),
             "gRPC should be unrestricted"
@@ -204,7 +208,8 @@ fn each_port_serves_only_its_own_endpoints() {
 #[test]
 fn witness_restricts_its_ports_like_other_members() {
     let mut three = Server::cluster(TWO_AND_A_WITNESS);
-    let (witness, metrics) = (&mut three[2], format!("127.0.0.1:{}", free_port()));
+    let witness = &mut three[2];
+    let metrics = format!("127.0.0.1:{}", free_port());
     witness.kill();
     witness.set_flag("--listen-metrics-urls", &format!("http://{metrics}"));
     witness.set_flag("--host-whitelist", "localhost");

@@ -81,7 +81,8 @@ fn every_flag_is_documented_correctly() {
         let rows = rows.iter().filter(|(_, says)| says.starts_with(word));
         rows.map(|(flag, _)| flag.clone()).collect::<Vec<_>>()
     };
-    let (missing, rejected) = (begins("ignored"), begins("rejected: "));
+    let missing = begins("ignored");
+    let rejected = begins("rejected: ");
     let mut without_effect = [&missing[..], &rejected].concat();
     without_effect.sort();
     assert_eq!(without_effect, flags(EtcdFlags::augment_args));

@@ -111,7 +111,8 @@ fn store_round_trips_through_etcd_format() {
             read(&file, bytes - HASH_BYTES).expect("snapshot should be valid");
         let mut store = &store[..];
         let mut expected = SnapshotReader::begin(&mut store).expect("snapshot should be valid");
-        let (point, before) = (snapshot.point(), expected.point().clone());
+        let point = snapshot.point();
+        let before = expected.point().clone();
         assert_eq!(
             (point.revision, point.compacted),
             (before.revision, before.compacted)
@@ -125,7 +126,8 @@ fn store_round_trips_through_etcd_format() {
             leases.collect::<Vec<_>>()
         };
         assert_eq!(leases(point), leases(&before));
-        let (auth, before) = (&point.registry.auth, &before.registry.auth);
+        let auth = &point.registry.auth;
+        let before = &before.registry.auth;
         assert_eq!((auth.enabled, auth.revision), (true, before.revision));
         assert_eq!(auth.roles, before.roles);
         assert_eq!(auth.users[0].password_hash, "hash");

@@ -56,7 +56,8 @@ fn expiry_metric_covers_all_certificates_and_tracks_files() {
     let authority = Authority::new(&folder.0);
     let [own, peer, dialer] = [("own", 2081), ("peer", 2082), ("dialer", 2083)]
         .map(|(name, year)| authority.issue_until(name, year));
-    let (ca, two) = (authority.certificate(), folder.0.join("two.pem"));
+    let ca = authority.certificate();
+    let two = folder.0.join("two.pem");
     let both = [&ca, &authority.issue_until("other", 2084).certificate];
     let both = both.map(|file| fs::read_to_string(file).expect("path should exist"));
     fs::write(&two, both.concat()).expect("path should be writable");

@@ -174,7 +174,8 @@ fn gateway_responses_match_etcd() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
-    let (etcd, ours) = (Server::etcd(Path::new(&etcd)), Server::ours());
+    let etcd = Server::etcd(Path::new(&etcd));
+    let ours = Server::ours();
     bound::block_on(async {
         etcd.serves().await;
         ours.serves().await;

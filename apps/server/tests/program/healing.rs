@@ -162,7 +162,8 @@ fn member_with_a_diverged_store_stops_until_it_is_wiped() {
 
 /// Moves a stopped server's data onto a separate file system.
 fn mount(server: &Server, options: &str) -> Option<Disk> {
-    let (data, before) = (data(server), data(server).with_extension("before"));
+    let data = data(server);
+    let before = data.with_extension("before");
     fs::rename(&data, &before).expect("path should exist");
     let disk = Disk::at(&data, options)?;
     let mut copy = Command::new("cp");
@@ -282,7 +283,8 @@ fn replaced_member_gets_vote_from_member_that_was_offline() {
     soon(&five[4].client_url, &["get", "key"]);
     five[4].stop();
 
-    let (peer, list) = (five[1].flag("--listen-peer-urls"), members(&first));
+    let peer = five[1].flag("--listen-peer-urls");
+    let list = members(&first);
     let id = list
         .iter()
         .find(|row| row.contains(&peer))

@@ -52,7 +52,8 @@ fn wrong_passwords_use_few_threads_and_do_not_block_logins() {
     let server = Server::ours_with_long_timeout(&[]);
     block_on(async {
         with_users(&server).await;
-        let (hostile, threads) = (server.channel().await, count(&server, "task"));
+        let hostile = server.channel().await;
+        let threads = count(&server, "task");
         let wrong = framed(&login("root", "wrong"));
         let guess = |_| {
             call(
@@ -82,7 +83,8 @@ fn unfinished_messages_use_bounded_memory() {
     const CALLS: usize = 500;
     let server = Server::ours();
     block_on(async {
-        let (channel, message) = (server.channel().await, unfinished());
+        let channel = server.channel().await;
+        let message = unfinished();
         let before = server.memory();
         let put = |_| call(channel.clone(), PUT, "", never_ending(message.clone()));
         let mut puts: FuturesUnordered<_> = (0..CALLS).map(put).collect();
@@ -189,7 +191,8 @@ fn unauthenticated_bursts_of_tiny_frames_use_little_memory() {
     };
     let streams: Vec<_> = (0..CONNECTIONS).map(send).collect();
     for stream in &streams {
-        let (mut stream, mut received) = (BufReader::new(stream), Vec::new());
+        let mut stream = BufReader::new(stream);
+        let mut received = Vec::new();
         while !received.ends_with(b"its ping") {
             assert_ne!(
                 stream
@@ -273,7 +276,8 @@ fn unauthorized_write_never_enters_the_log() {
         }
         let mut locks = LockClient::new(channel.clone());
         for _ in 0..50 {
-            let (name, key) = ("lock".into(), "lock/1".into());
+            let name = "lock".into();
+            let key = "lock/1".into();
             let locked = locks.lock(with_token(&token, LockRequest { name, lease: 1 }));
             locked.await.expect_err("request should be denied");
             let unlocked = locks.unlock(with_token(&token, UnlockRequest { key }));
@@ -404,7 +408,8 @@ fn dashboard_streams_are_limited_and_use_one_file_each() {
         let mut stream = TcpStream::connect(&page).expect("server should accept connections");
         let sent = stream.write_all(b"GET /frames HTTP/1.0\r\n\r\n");
         sent.expect("request should be sent");
-        let (mut stream, mut status) = (BufReader::new(stream), String::new());
+        let mut stream = BufReader::new(stream);
+        let mut status = String::new();
         stream
             .read_line(&mut status)
             .expect("request should succeed");

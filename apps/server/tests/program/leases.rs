@@ -42,7 +42,8 @@ fn all() -> RangeRequest {
 }
 
 async fn leases(channel: Channel) -> Vec<String> {
-    let (mut lease, mut kv) = (LeaseClient::new(channel.clone()), KvClient::new(channel));
+    let mut lease = LeaseClient::new(channel.clone());
+    let mut kv = KvClient::new(channel);
     let mut transcript = Transcript::default();
     for (id, ttl) in [(7, 60), (7, 60), (8, 9_000_000_001), (-9, 100)] {
         let granted = lease.lease_grant(LeaseGrantRequest { id, ttl }).await;
@@ -108,7 +109,8 @@ async fn leases(channel: Channel) -> Vec<String> {
 
 async fn locks(channel: Channel) -> Vec<String> {
     let mut lease = LeaseClient::new(channel.clone());
-    let (mut kv, mut lock) = (KvClient::new(channel.clone()), LockClient::new(channel));
+    let mut kv = KvClient::new(channel.clone());
+    let mut lock = LockClient::new(channel);
     let mut transcript = Transcript {
         without_codes: true,
         ..Transcript::default()

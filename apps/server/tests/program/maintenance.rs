@@ -44,7 +44,8 @@ fn server_without_quorum_is_live_but_not_ready() {
         assert!(lives.contains("[+]serializable_read ok\nok\n"), "{lives}");
     }
 
-    let (others, one) = (servers.split_off(1), &servers[0]);
+    let others = servers.split_off(1);
+    let one = &servers[0];
     drop(others);
     until("the loss of the leader", || {
         one.page("/health").contains("RAFT NO LEADER")
@@ -119,7 +120,8 @@ fn members_have_equal_hashes_at_equal_revisions() {
         let hashes = shown.lines().filter_map(|line| line.split(", ").nth(1));
         hashes.map(str::to_owned).collect::<Vec<_>>()
     };
-    let (older, newer) = (hashes("2"), hashes("3"));
+    let older = hashes("2");
+    let newer = hashes("3");
     assert_eq!(older, vec![older[0].clone(); 3]);
     assert_eq!(newer, vec![newer[0].clone(); 3]);
     assert_ne!(older, newer);

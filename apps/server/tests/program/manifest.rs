@@ -63,7 +63,8 @@ fn manifest_scales_to_five_members() {
     let first = pods[0].client_url.clone();
     soon(&first, &["put", "key", "x"]);
     for (ordinal, [_, peer]) in network.0.iter().enumerate().skip(3) {
-        let (name, url) = (format!("little-raft-{ordinal}"), format!("http://{peer}"));
+        let name = format!("little-raft-{ordinal}");
+        let url = format!("http://{peer}");
         let add = ["member", "add", &name, "--peer-urls", &url];
         until("the member to be added", || {
             let output = ctl(&[&["--endpoints", &first][..], &add].concat());

@@ -313,10 +313,8 @@ fn invalid_arguments_are_reported() {
     until("the member to publish its URL", || {
         members(&all)[0][4].starts_with("http")
     });
-    let (own, peer) = (
-        members(&all)[0][0].clone(),
-        server.flag("--listen-peer-urls"),
-    );
+    let own = members(&all)[0][0].clone();
+    let peer = server.flag("--listen-peer-urls");
     let before = (members(&all), soon(&all, &["timing", "get"]));
     let cases: &[(&[&str], i32, &str)] = &[
         (
@@ -447,7 +445,8 @@ fn removal_that_would_lose_quorum_is_rejected() {
             .expect("member should be listed")
             .swap_remove(0)
     };
-    let (needed, dead) = (id(&three[1]), id(&three[2]));
+    let needed = id(&three[1]);
+    let dead = id(&three[2]);
     three[2].kill();
     soon(&all, &["get", "key"]);
     let reason = "etcdserver: unhealthy cluster";
@@ -530,7 +529,8 @@ fn reuse_old_address(start: impl Fn(&Server, &str) -> Server) {
     let mut three = Server::three_with_elections(&[]);
     let all = endpoints(&[&three[0], &three[1]]);
     soon(&all, &["put", "key", "x"]);
-    let (old, new) = (three[2].flag("--listen-peer-urls"), free_url());
+    let old = three[2].flag("--listen-peer-urls");
+    let new = free_url();
     let id = &row(&all, &old).expect("member should be listed")[0];
     soon(&all, &["member", "update", id, "--peer-urls", &new]);
     three[2].stop();
@@ -566,7 +566,8 @@ fn old_address_of_a_moved_member_can_join() {
 #[test]
 fn added_member_may_have_another_token() {
     let server = Server::ours_with(&["--initial-cluster-token", "own"]);
-    let (peer, cluster) = (free_url(), server.flag("--initial-cluster"));
+    let peer = free_url();
+    let cluster = server.flag("--initial-cluster");
     let add = ["member", "add", "two", "--peer-urls", &peer];
     soon(&server.client_url, &add);
     let joiner = Server::joining("two", &peer, &cluster, &["--initial-cluster-token=other"]);

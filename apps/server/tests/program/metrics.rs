@@ -98,9 +98,11 @@ fn metric_types_and_labels_match_etcd() {
             serves(server).await;
         }
     });
-    let (theirs, ours) = (page(&etcd), page(&ours));
+    let theirs = page(&etcd);
+    let ours = page(&ours);
     for name in NAMES {
-        let ((kind, series), (our_kind, our_series)) = (shape(&theirs, name), shape(&ours, name));
+        let (kind, series) = shape(&theirs, name);
+        let (our_kind, our_series) = shape(&ours, name);
         assert!(kind.is_some(), "etcd has no {name}");
         assert_eq!(our_kind, kind, "{name}");
         let missing: Vec<_> = series.difference(&our_series).collect();

@@ -143,7 +143,8 @@ fn file_system_without_locks_is_reported() {
     }
     let folder = TestDir::new();
     let data = folder.0.join("data").display().to_string();
-    let (client, peer) = (free_port(), free_port());
+    let client = free_port();
+    let peer = free_port();
     let mut command = Command::new("strace");
     command
         .args(["-f", "-qq", "-o", "/dev/null", "-e", "trace=flock"])

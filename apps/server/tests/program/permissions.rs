@@ -298,7 +298,9 @@ fn locks_and_elections() -> Vec<Call> {
 fn auth() -> Vec<Call> {
     const AUTH: &str = "etcdserverpb.Auth";
     let none = || "none".to_owned();
-    let (name, user, role) = (none(), none(), none());
+    let name = none();
+    let user = none();
+    let role = none();
     let grant = AuthRoleGrantPermissionRequest {
         name: none(),
         perm: Some(permission(ANN_KEY)),
@@ -451,7 +453,8 @@ async fn token(channel: &Channel, name: &str) -> String {
 fn rejected_requests_match_etcd() {
     compare(async |channel| {
         prepare(&channel).await.expect("setup should succeed");
-        let (ann, root) = (token(&channel, "ann").await, token(&channel, "root").await);
+        let ann = token(&channel, "ann").await;
+        let root = token(&channel, "root").await;
         // Also cover the `Authorization` header.
         let root = format!("Bearer {root}");
         let mut transcript = Vec::new();

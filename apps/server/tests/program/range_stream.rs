@@ -39,7 +39,9 @@ fn only_last_chunk_has_a_header() {
             .expect("read should succeed")
             .into_inner();
         let stream = kv.range_stream(all()).await.expect("stream should start");
-        let (mut stream, mut kvs, mut headers) = (stream.into_inner(), Vec::new(), Vec::new());
+        let mut stream = stream.into_inner();
+        let mut kvs = Vec::new();
+        let mut headers = Vec::new();
         while let Some(chunk) = stream.message().await.expect("stream should continue") {
             let chunk = chunk.range_response.expect("chunk should contain a range");
             kvs.extend(chunk.kvs);

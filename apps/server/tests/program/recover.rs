@@ -41,7 +41,8 @@ fn cluster_recovers_from_its_last_member() {
         .iter()
         .map(|server| server.client_url.clone())
         .collect();
-    let (all, first) = (urls.join(","), urls[0].clone());
+    let all = urls.join(",");
+    let first = urls[0].clone();
     for n in 0..30 {
         soon(&all, &["put", &format!("key{n}"), &format!("value{n}")]);
     }
@@ -118,7 +119,8 @@ fn cluster_recovers_from_its_last_member() {
     // The server restarts with its old flags, which name all initial members.
     three[0].restart();
     for n in 0..30 {
-        let (key, value) = (format!("key{n}"), format!("value{n}"));
+        let key = format!("key{n}");
+        let value = format!("value{n}");
         assert_eq!(soon(&first, &["get", &key]), format!("{key}\n{value}\n"));
     }
     // The recovered cluster skips ahead to a much higher revision, so that an old revision never

@@ -56,7 +56,8 @@ fn detach_volume(server: &mut Server) -> TestDir {
 
 /// Removes everything from the data directory of a stopped server, except its store.
 fn remove_log(server: &Server) {
-    let (state, aside) = (data(server).join("state"), server.folder.0.join("state"));
+    let state = data(server).join("state");
+    let aside = server.folder.0.join("state");
     fs::rename(&state, &aside).expect("directory should exist");
     fs::remove_dir_all(data(server)).expect("directory should exist");
     fs::create_dir(data(server)).expect("directory should be created");
@@ -179,7 +180,8 @@ fn restore(server: &mut Server, backup: &str) {
 
 /// Returns a cluster that was restored from a backup.
 fn restored() -> Vec<Server> {
-    let (mut three, dir) = (three(), TestDir::new());
+    let mut three = three();
+    let dir = TestDir::new();
     let backup = back_up_and_destroy(&mut three, &dir);
     for server in &mut three {
         restore(server, &backup);
@@ -190,7 +192,8 @@ fn restored() -> Vec<Server> {
 /// Returns a cluster whose last member has moved, so that its ID does not follow from its flags.
 fn with_moved_member() -> Vec<Server> {
     let mut three = three();
-    let (old, new) = (peer_url(&three[2]), free_url());
+    let old = peer_url(&three[2]);
+    let new = free_url();
     let id = id_at(&three[0], &old).expect("member should be listed");
     three[2].kill();
     let is_moved = || id_at(&three[0], &new).is_some();
@@ -224,7 +227,8 @@ fn boot_empty_member_first(three: &mut [Server]) {
 
 #[test]
 fn store_of_another_cluster_is_rejected() {
-    let (mut moved, other) = (Server::ours_with(&TIMING), Server::ours_with(&TIMING));
+    let mut moved = Server::ours_with(&TIMING);
+    let other = Server::ours_with(&TIMING);
     put(&moved, "foreign");
     put(&other, "key");
     moved.stop();
@@ -432,7 +436,8 @@ fn single_member_that_lost_its_log_is_restored_from_its_store() {
 
     let volume = detach_volume(&mut single);
     let store = volume.0.join("data/state/store.redb");
-    let (store, dir) = (store.display().to_string(), single.flag("--data-dir"));
+    let store = store.display().to_string();
+    let dir = single.flag("--data-dir");
     let url = format!("--initial-advertise-peer-urls={}", peer_url(&single));
     let restore = ["snapshot", "restore", &store, "--data-dir", &dir, &url];
     assert!(text(&ctl(&restore).stderr).contains("add --skip-hash-check"));
@@ -447,7 +452,8 @@ fn single_member_that_lost_its_log_is_restored_from_its_store() {
 
 fn send_gateway_put(server: &Server) -> TcpStream {
     let mut gateway = TcpStream::connect(server.address()).expect("port should be open");
-    let (body, head) = (r#"{"key":"YQ=="}"#, "Host: x\r\nConnection: close");
+    let body = r#"{"key":"YQ=="}"#;
+    let head = "Host: x\r\nConnection: close";
     let head = format!("{head}\r\nContent-Length: {}", body.len());
     let request = format!("POST /v3/kv/put HTTP/1.1\r\n{head}\r\n\r\n{body}");
     gateway.write_all(request.as_bytes()).unwrap();
@@ -470,7 +476,8 @@ fn requests_on_a_rejoining_member_wait() {
         leader(&three).await
     });
     // The member cannot rejoin without the other follower.
-    let (paused, wiped) = ((leader + 1) % 3, (leader + 2) % 3);
+    let paused = (leader + 1) % 3;
+    let wiped = (leader + 2) % 3;
     detach_volume(&mut three[wiped]);
     three[paused].pause();
     // The request timeout is derived from this one, and exceeds the timeout of the test.
@@ -513,7 +520,8 @@ fn requests_on_a_member_that_cannot_join_fail() {
 
 #[test]
 fn restore_that_waits_for_a_lost_host_names_the_remedy() {
-    let (mut three, dir) = (three(), TestDir::new());
+    let mut three = three();
+    let dir = TestDir::new();
     let backup = back_up_and_destroy(&mut three, &dir);
     let two = &mut three[..2];
     for server in &mut *two {
@@ -556,7 +564,8 @@ fn rejoining_member_is_not_healthy_before_it_votes() {
     let mut three = seeded(Server::three());
     let follower = (block_on(leader(&three)) + 1) % 3;
     // The leader promotes members at its heartbeats, so rare ones delay the promotion.
-    let (heartbeat, election) = (Duration::from_secs(2), Duration::from_secs(20));
+    let heartbeat = Duration::from_secs(2);
+    let election = Duration::from_secs(20);
     let set_timing = || async { three[0].client().set_timing(heartbeat, election).await };
     block_on(when_available(set_timing)).expect("timing should be set");
     detach_volume(&mut three[follower]);
@@ -589,7 +598,8 @@ fn rejoining_member_is_not_healthy_before_it_votes() {
 
 #[test]
 fn permanent_learner_is_healthy_but_not_ready() {
-    let (first, url) = (Server::ours(), free_url());
+    let first = Server::ours();
+    let url = free_url();
     let add = ["member", "add", "second", "--learner", "--peer-urls", &url];
     soon(&first.client_url, &add);
     let learner = Server::joining("second", &url, &first.flag("--initial-cluster"), &[]);

@@ -88,7 +88,8 @@ fn port_in_use_and_locked_directory_are_rejected() {
         !folder.0.join("data").exists(),
         "the directory should not exist"
     );
-    let (client, peer) = (free_url(), free_url());
+    let client = free_url();
+    let peer = free_url();
     let data = server.data_dir();
     let args = [
         "serve",
@@ -141,7 +142,8 @@ fn unwritable_directory_is_reported() {
     let folder = TestDir::new();
     let file = folder.0.join("file");
     std::fs::write(&file, "in the way").expect("file should be writable");
-    let (client, inside) = (free_url(), file.join("data").display().to_string());
+    let client = free_url();
+    let inside = file.join("data").display().to_string();
     fails(
         &[
             "serve",
@@ -436,7 +438,8 @@ fn garbage_on_client_port_does_not_affect_other_clients() {
     let mut answer = Vec::new();
     // The connection may end with a reset, since the server did not read everything.
     drop(stream.read_to_end(&mut answer));
-    let (goaway, frame_size_error) = (b"\x07\0\0\0\0\0", b"\0\0\0\x06");
+    let goaway = b"\x07\0\0\0\0\0";
+    let frame_size_error = b"\0\0\0\x06";
     let at = answer.windows(6).position(|bytes| bytes == goaway);
     let logged = at.map(|at| &answer[at + 10..at + 14]);
     assert_eq!(logged, Some(&frame_size_error[..]), "{answer:?}");
@@ -512,8 +515,12 @@ fn head(path: &str) -> Vec<u8> {
         let length = u8::try_from(text.len()).expect("length should be within the limit");
         [&[length], text.as_bytes()].concat()
     };
-    let (path, authority, content) = (text(path), text("test"), text("application/grpc"));
-    let (has_path, has_authority, has_content) = (b"\x83\x86\x04", b"\x01", b"\x0f\x10");
+    let path = text(path);
+    let authority = text("test");
+    let content = text("application/grpc");
+    let has_path = b"\x83\x86\x04";
+    let has_authority = b"\x01";
+    let has_content = b"\x0f\x10";
     [
         &has_path[..],
         &path,
@@ -600,7 +607,8 @@ fn unread_responses_are_bounded() {
         let kv = server.kv().await;
         let mut reads = tokio::task::JoinSet::new();
         for _ in 0..CALLS {
-            let (mut kv, all) = (kv.clone(), all.clone());
+            let mut kv = kv.clone();
+            let all = all.clone();
             reads.spawn(async move { kv.range(all).await });
         }
         while let Some(read) = reads.join_next().await {

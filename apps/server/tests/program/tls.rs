@@ -249,7 +249,8 @@ fn page(server: &Server, authority: &Path, path: &str) -> String {
 fn peers_and_joining_members_use_tls() {
     let folder = TestDir::new();
     let authority = Authority::new(&folder.0);
-    let (own, ca) = (authority.issue("member"), authority.certificate());
+    let own = authority.issue("member");
+    let ca = authority.certificate();
     let files = [
         "--peer-cert-file",
         name(&own.certificate),
@@ -360,10 +361,8 @@ fn certificate_identifies_no_user_without_client_cert_auth() {
 fn unsupported_certificate_is_rejected_with_a_remedy() {
     let folder = TestDir::new();
     let authority = Authority::new(&folder.0);
-    let (own, client) = (
-        authority.issue_until("own", 2090),
-        authority.issue_until("client", 2090),
-    );
+    let own = authority.issue_until("own", 2090);
+    let client = authority.issue_until("client", 2090);
     // Declare that the certificate is signed with SHA-512. The algorithm is checked first.
     const ECDSA_WITH: [u8; 7] = [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03];
     let pem = pem::parse(std::fs::read(&client.certificate).unwrap()).unwrap();

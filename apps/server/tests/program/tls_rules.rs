@@ -189,10 +189,8 @@ fn only_certificates_with_allowed_names_are_accepted() {
         };
         site.authority.issue_with(name, add)
     };
-    let (good, wild) = (
-        with_host("member", "a.example.com"),
-        with_host("wild", "*.example.com"),
-    );
+    let good = with_host("member", "a.example.com");
+    let wild = with_host("wild", "*.example.com");
     let other = with_host("a.example.com", "b.example.com");
     site.own = good.clone();
     let hosts = "--client-cert-allowed-hostname=x.example.org,a.example.com";
@@ -250,10 +248,8 @@ fn ca_certificate_is_accepted_as_leaf_certificate() {
             change(params);
         })
     };
-    let (ours, theirs) = (
-        &site.authority,
-        &Authority::new(&site.folder.0.join("theirs")),
-    );
+    let ours = &site.authority;
+    let theirs = &Authority::new(&site.folder.0.join("theirs"));
     let only_server = |params: &mut CertificateParams| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     };

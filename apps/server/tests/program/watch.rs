@@ -124,10 +124,8 @@ async fn put(server: &Server, key: &str, value: &str) -> i64 {
 
 /// Runs the script and returns the responses to each step.
 async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
-    let (mut kv, mut watches) = (
-        server.kv().await,
-        Watches::open(server.channel().await).await,
-    );
+    let mut kv = server.kv().await;
+    let mut watches = Watches::open(server.channel().await).await;
     let mut all = Vec::new();
     for (step, count) in script() {
         match step {
@@ -207,7 +205,8 @@ fn watch_responses_match_etcd() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
-    let (etcd, ours) = (Server::etcd(Path::new(&etcd)), Server::ours());
+    let etcd = Server::etcd(Path::new(&etcd));
+    let ours = Server::ours();
     let (theirs, mine) = block_on(async { tokio::join!(run(&etcd), run(&ours)) });
     let steps = script().into_iter().zip(theirs.into_iter().zip(mine));
     let differences = steps.filter(|(_, (theirs, mine))| theirs != mine);

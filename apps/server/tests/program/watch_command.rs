@@ -50,7 +50,8 @@ fn output_matches_etcdctl() {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let etcdctl = Path::new(&etcd).with_file_name("etcdctl");
-    let (server, folder) = (Server::ours(), TestDir::new());
+    let server = Server::ours();
+    let folder = TestDir::new();
     let url = &server.client_url[..];
     for written in ["put a 1", "put a \"2", "del a", "put b 1", "put a 3"] {
         let words: Vec<&str> = written.split(' ').collect();
@@ -79,7 +80,8 @@ fn output_matches_etcdctl() {
         let theirs = start(&etcdctl, "theirs");
         let ours = start(Path::new(env!("CARGO_BIN_EXE_little-raft")), "ours");
         until(&format!("identical output for {args:?}"), || {
-            let (theirs, ours) = (theirs.text(), ours.text());
+            let theirs = theirs.text();
+            let ours = ours.text();
             theirs.lines().count() == *lines && theirs == ours
         });
     }

@@ -99,7 +99,8 @@ fn put_all(server: &Server, keys: impl IntoIterator<Item = String>, value: &str)
 #[test]
 fn witness_lets_either_full_replica_fail() {
     let mut three = Server::cluster_with_elections(TWO_AND_A_WITNESS);
-    let (mut written, value) = (0, "x".repeat(10_000));
+    let mut written = 0;
+    let value = "x".repeat(10_000);
     let keys = |from: usize| (from..from + 10).map(|number| format!("key{number}"));
     for _ in 0..4 {
         let leads = leader(&three);
@@ -153,7 +154,8 @@ fn witness_uses_little_disk_space() {
 fn witness_identifies_itself_and_redirects_clients() {
     let three = Server::cluster(TWO_AND_A_WITNESS);
     let leads = leader(&three);
-    let (full, witness) = (&three[leads].client_url, &three[WITNESS].client_url);
+    let full = &three[leads].client_url;
+    let witness = &three[WITNESS].client_url;
     let follows = until("the witness to know the leader", || {
         status(&three[WITNESS]).filter(|status| status["leader"].is_u64())
     });

@@ -95,9 +95,11 @@ fn add_user(name: String) -> Kind {
 }
 
 fn auth_command(chance: &mut Chance<'_>) -> Kind {
-    let (name, role) = (pick(chance, &["ann", "bob"]), pick(chance, &["r", "s"]));
+    let name = pick(chance, &["ann", "bob"]);
+    let role = pick(chance, &["r", "s"]);
     let (key, range_end) = [("a", "k"), ("k", "z"), ("f", "p")][chance.below(3) as usize];
-    let (key, range_end) = (key.into(), range_end.into());
+    let key = key.into();
+    let range_end = range_end.into();
     match chance.below(30) {
         0 => Kind::DisableAuth(AuthDisableRequest::default()),
         1 => Kind::DeleteUser(AuthUserDeleteRequest { name }),

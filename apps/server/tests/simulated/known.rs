@@ -36,10 +36,8 @@ impl KnownStates {
     }
 
     pub fn compare(&self, store: &Store) {
-        let (digest, hash) = (
-            digest(store),
-            store.reader().hash().expect("store should not be corrupt"),
-        );
+        let digest = digest(store);
+        let hash = store.reader().hash().expect("store should not be corrupt");
         let state = (digest, store.reader().compacted());
         let first = *self.seen().hashes.entry(state).or_insert(hash);
         assert_eq!(

@@ -150,18 +150,15 @@ impl Simulated {
         context: &Context,
         command: Command,
     ) -> Result<PendingResponse, Rejection> {
-        let (mut model, digest) = (Model::clone(&self.known.model(&self.store)), self.digest());
-        let (position, time) = (
-            LogId::new(context.index, context.term),
-            to_unix_nanos(context.time),
-        );
+        let mut model = Model::clone(&self.known.model(&self.store));
+        let digest = self.digest();
+        let position = LogId::new(context.index, context.term);
+        let time = to_unix_nanos(context.time);
         let applied = self
             .store
             .execute(position, time, &command.encode_to_vec().into());
-        let (caller, kind) = (
-            command.caller.unwrap_or_default(),
-            command.kind.expect("command should have a kind"),
-        );
+        let caller = command.caller.unwrap_or_default();
+        let kind = command.kind.expect("command should have a kind");
         // The model covers neither compactions nor lease timing.
         let is_beyond_model = match kind {
             Kind::Compact(_) => true,
@@ -252,10 +249,8 @@ impl DurableStateMachine for Simulated {
             self.store.flush().map_err(io::Error::other)?;
             self.known.compare(&self.store);
         }
-        let (model, is_restored) = (
-            self.known.model(&self.store),
-            mem::take(&mut self.is_restored),
-        );
+        let model = self.known.model(&self.store);
+        let is_restored = mem::take(&mut self.is_restored);
         self.watchers.listen(self.commits, &model, is_restored)
     }
 

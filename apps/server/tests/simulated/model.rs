@@ -58,7 +58,8 @@ impl Model {
     }
 
     fn rejection(&self, caller: &Caller, command: &Kind) -> Option<Outcome> {
-        let (rights, user) = (&self.rights, &caller.user);
+        let rights = &self.rights;
+        let user = &caller.user;
         let may_write = |key: u8| rights.allow(user, key, Type::Write);
         let may_swap = |key: u8| may_write(key) && rights.allow(user, key, Type::Read);
         let may_end = |lease| self.keys_of(lease).into_iter().all(may_write);

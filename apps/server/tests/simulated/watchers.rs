@@ -96,7 +96,8 @@ impl Watchers {
 
     /// Reads until the watcher has caught up, and returns the number of events.
     fn catch_up(&mut self, number: usize, model: &Model) -> io::Result<u64> {
-        let (compacted, mut count) = (self.reader.compacted(), 0);
+        let compacted = self.reader.compacted();
+        let mut count = 0;
         loop {
             let due = self.all[number].due(model, compacted);
             if due.is_empty() {
@@ -132,7 +133,8 @@ impl Watchers {
     /// Runs the watch hub and one watcher until the watcher receives a response. Returns `None` if
     /// the next events for that watcher have been compacted.
     fn next_answer(&mut self, number: usize) -> io::Result<Option<Vec<Event>>> {
-        let (hub, watcher) = (&self.hub, &mut self.all[number]);
+        let hub = &self.hub;
+        let watcher = &mut self.all[number];
         let next = watcher.next;
         // Wait until the watch hub is idle, because concurrent access to the simulated disk would
         // make the run nondeterministic.

@@ -51,10 +51,8 @@ pub fn compare<F: Future<Output = Vec<String>>>(scenario: impl Fn(Channel) -> F)
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
-    let (etcd, ours) = (
-        Server::etcd(Path::new(&etcd)),
-        Server::ours_with(&CHEAP_PASSWORDS),
-    );
+    let etcd = Server::etcd(Path::new(&etcd));
+    let ours = Server::ours_with(&CHEAP_PASSWORDS);
     let (theirs, mine) = block_on(async {
         let theirs = async { scenario(etcd.channel().await).await };
         let mine = async { scenario(ours.channel().await).await };

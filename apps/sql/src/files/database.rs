@@ -149,7 +149,8 @@ impl Database {
     pub fn open(self: &Arc<Self>) -> Result<Arc<OpenFile>, PagesError> {
         let _permit = self.common.gate.enter()?;
         let mut open = lock(&self.open);
-        let (stored, expected) = (self.stored(), self.expected());
+        let stored = self.stored();
+        let expected = self.expected();
         if let Some(corruption) = stored.corruption() {
             return Err(PagesError::corrupt(corruption));
         }
@@ -318,7 +319,8 @@ impl Database {
         new: NewFile,
         missed: Option<Missed>,
     ) -> Result<(), PagesError> {
-        let (index, expected) = (new.stamp.index, self.expected());
+        let index = new.stamp.index;
+        let expected = self.expected();
         stored.remove();
         new.finish(&stored.path)?;
         stored.index.store(index, Ordering::SeqCst);
@@ -447,7 +449,8 @@ pub struct Env {
 impl Env {
     /// Creates the handle for a database file.
     pub fn stored_file(&self, name: FileName) -> Arc<StoredFile> {
-        let (gate, on_corruption) = (Arc::clone(&self.gate), Arc::clone(&self.on_corruption));
+        let gate = Arc::clone(&self.gate);
+        let on_corruption = Arc::clone(&self.on_corruption);
         Arc::new(StoredFile::new(&self.directory, name, gate, on_corruption))
     }
 

@@ -65,7 +65,8 @@ impl Frames {
 
     fn after(&self, frames: u32) -> io::Result<Vec<u32>> {
         let first = HEADER_NUMBERS + u64::from(frames);
-        let (mut block, mut skipped) = (first / NUMBERS, first % NUMBERS);
+        let mut block = first / NUMBERS;
+        let mut skipped = first % NUMBERS;
         let mut pages = Vec::new();
         loop {
             let mut bytes = vec![0; (NUMBERS - skipped) as usize * 4];

@@ -128,7 +128,8 @@ impl OpenFile {
         if self.frames.committed()? >= wal::WRITER_CHECKPOINT_FRAMES {
             wal::checkpoint(&lock(&self.own).connection);
         }
-        let (path, count) = (&self.stored.path, lock(&self.stored.hashes).len() as u32);
+        let path = &self.stored.path;
+        let count = lock(&self.stored.hashes).len() as u32;
         if !wal::is_overfull(path, count)? {
             return Ok(true);
         }
@@ -156,7 +157,8 @@ impl OpenFile {
         written: Vec<Page>,
     ) -> Result<Option<Change>, PagesError> {
         let reading = own.connection.unchecked_transaction()?;
-        let (hashes, mut pages) = (lock(&self.stored.hashes), Vec::new());
+        let hashes = lock(&self.stored.hashes);
+        let mut pages = Vec::new();
         for page in written {
             let old = Page::read(&reading, page.number)?;
             if old.as_ref().map(Page::hash) != hashes.get(page.number as usize - 1).copied() {
@@ -209,7 +211,8 @@ impl OpenFile {
         I: Iterator<Item = Result<Page, PagesError>>,
     {
         let old_count = count(&own.connection)?;
-        let (mut count, mut new) = (old_count, Vec::new());
+        let mut count = old_count;
+        let mut new = Vec::new();
         let noted = pages().inspect(|page| {
             if let Ok(page) = page {
                 count = page.count().unwrap_or(count);

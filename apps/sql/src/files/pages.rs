@@ -233,7 +233,8 @@ pub fn checksum_with(
     pages: impl IntoIterator<Item = Result<Page, PagesError>>,
 ) -> Result<u64, PagesError> {
     let before = count(connection)?;
-    let (mut checksum, mut after) = (Stamp::read(connection)?.checksum, before);
+    let mut checksum = Stamp::read(connection)?.checksum;
+    let mut after = before;
     let old = |number| {
         let page = Page::read(connection, number)?;
         Ok::<_, PagesError>(page.map_or(0, |page| page.hash()))
@@ -280,7 +281,8 @@ pub fn write(
     stamp: Stamp,
 ) -> Result<(Schema, Schema), PagesError> {
     let mut first = read(connection, 1)?.ok_or_else(|| PagesError::corrupt("the file is empty"))?;
-    let (before, old_count) = (Schema::of(&first), Field::Count.get(&first));
+    let before = Schema::of(&first);
+    let old_count = Field::Count.get(&first);
     let write = "INSERT INTO main.sqlite_dbpage (pgno, data) VALUES (?, ?)";
     let mut write = connection.prepare_cached(write)?;
     for page in pages {
@@ -294,7 +296,8 @@ pub fn write(
     }
     first[STAMP].copy_from_slice(&stamp.to_bytes());
     // Write page 1 last, because writing it makes SQLite reload the schema from the other pages.
-    let (after, count) = (Schema::of(&first), Field::Count.get(&first));
+    let after = Schema::of(&first);
+    let count = Field::Count.get(&first);
     if count < old_count {
         // Inserting `NULL` removes that page and all later pages, but only if it is the last
         // insert. The old cookie postpones the reload until then.

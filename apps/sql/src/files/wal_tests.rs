@@ -21,7 +21,8 @@ fn wal_bytes(database: &Database) -> u64 {
 
 /// Rewrites one row until the WAL shrinks.
 fn write_until_truncated(database: &Database) {
-    let (mut writer, mut largest) = (database.session(), 0);
+    let mut writer = database.session();
+    let mut largest = 0;
     while wal_bytes(database) >= largest {
         largest = wal_bytes(database);
         assert!(largest < 64 << 20, "the WAL has grown to {largest} bytes");
@@ -35,7 +36,8 @@ fn readers_that_pin_an_oversized_wal_are_aborted() {
     let config = r#"{"statement_timeout_ms": 600000}"#;
     let (status, _) = database.send("POST", "/v1/namespaces/default/config", config);
     assert_eq!(status, 200);
-    let (mut idle, mut unused) = (database.session(), database.session());
+    let mut idle = database.session();
+    let mut unused = database.session();
     assert_eq!(code(&mut unused, "BEGIN"), None);
     assert_eq!(code(&mut idle, "BEGIN"), None);
     assert_eq!(
@@ -43,7 +45,8 @@ fn readers_that_pin_an_oversized_wal_are_aborted() {
         Ok(vec![0])
     );
 
-    let (mut running, (started, has_started)) = (database.session(), mpsc::channel());
+    let mut running = database.session();
+    let (started, has_started) = mpsc::channel();
     let running = thread::spawn(move || {
         let endless = "WITH RECURSIVE n(i) AS (SELECT count(*) FROM t UNION ALL SELECT i FROM n) \
                        SELECT i FROM n";
@@ -76,7 +79,8 @@ fn view_keeps_its_state_without_pinning_the_wal() {
     replica.write_and_apply("CREATE TABLE t (x)");
     replica.write_and_apply(REWRITE);
     let file = replica.file(DEFAULT);
-    let (view, stamp) = (View::open(Arc::clone(&file)).unwrap(), file.stamp());
+    let view = View::open(Arc::clone(&file)).unwrap();
+    let stamp = file.stamp();
     for _ in 0..6 {
         replica.write_and_apply(REWRITE);
     }

@@ -55,7 +55,8 @@ impl MemoryBudget {
         &self,
         body: Body,
     ) -> Result<(Vec<u8>, SemaphorePermit<'_>), (StatusCode, Failure)> {
-        let (mut whole, mut permit) = (Vec::new(), self.take(0)?);
+        let mut whole = Vec::new();
+        let mut permit = self.take(0)?;
         let mut body = body.into_data_stream();
         while let Some(bytes) = body.next().await {
             let cut_off = |_| {

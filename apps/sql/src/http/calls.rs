@@ -170,7 +170,9 @@ async fn attempt(
         None => Some(database.traffic.wait_for_thread().await),
         Some(_) => None,
     };
-    let (api, database, call) = (Arc::clone(api), Arc::clone(database), Arc::clone(call));
+    let api = Arc::clone(api);
+    let database = Arc::clone(database);
+    let call = Arc::clone(call);
     let mut running = spawn_blocking(move || {
         let _thread = thread;
         in_session(&api, database, &call, freshness)

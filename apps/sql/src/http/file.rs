@@ -95,7 +95,8 @@ pub async fn receive(
     file: &NamedTempFile,
     check: impl Fn(u64) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let (mut out, mut length) = (File::from_std(file.reopen()?), 0);
+    let mut out = File::from_std(file.reopen()?);
+    let mut length = 0;
     let mut body = body.into_data_stream();
     let stalled = |_| Failure::invalid("timed out reading the uploaded file");
     while let Some(bytes) = timeout(STALL_TIMEOUT, body.next()).await.map_err(stalled)? {

@@ -18,7 +18,8 @@ const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Blocks the state machine until the result is dropped.
 fn stall(service: &Service) -> impl Sized + use<> {
-    let ((resume, resumed), (stalled, is_stalled)) = (mpsc::channel::<()>(), mpsc::channel());
+    let (resume, resumed) = mpsc::channel::<()>();
+    let (stalled, is_stalled) = mpsc::channel();
     let read = service.replica.read_stale(move |_| {
         stalled.send(()).unwrap();
         resumed.recv().unwrap_err();

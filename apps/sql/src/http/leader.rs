@@ -143,7 +143,8 @@ fn prepare_forward(mut request: Request, term: u64, number: u128) -> Request {
 
 fn origin(header: &HeaderValue) -> Option<Origin> {
     let (term, number) = header.to_str().ok()?.split_once(' ')?;
-    let (term, number) = (term.parse().ok(), number.parse().ok());
+    let term = term.parse().ok();
+    let number = number.parse().ok();
     Some(Origin { term, number })
 }
 
@@ -167,14 +168,16 @@ impl Pending {
         if leader != self.api.id {
             return self.forward_to(leader, term).await;
         }
-        let (term, number) = (Some(term), None);
+        let term = Some(term);
+        let number = None;
         self.handle_locally(Origin { term, number }).await
     }
 
     /// Runs the request on this replica. Returns `None` without running it if this replica is not
     /// the leader in the request's term.
     async fn handle_locally(&self, origin: Origin) -> Option<Response> {
-        let (api, term) = (&self.api, origin.term?);
+        let api = &self.api;
+        let term = origin.term?;
         let _running = api.handover.delay().await;
         if *api.service.leadership.borrow() != Some((term, api.id)) {
             return None;

@@ -92,7 +92,8 @@ fn check_failover(
             let mut request = cluster.forward(follower, "POST", "/v2/pipeline").await;
             let started_at = Instant::now();
             before(&mut request.connection, follower).await;
-            let (replica, successor) = (&leader.api.service.replica, Some(follower.api.id));
+            let replica = &leader.api.service.replica;
+            let successor = Some(follower.api.id);
             while replica.transfer_leadership(successor).await.is_err() {}
             after(&mut request.connection).await;
             let response = request.response.await.unwrap();

@@ -34,7 +34,8 @@ pub async fn take_name(
     let name = match request.uri().path().strip_prefix("/dev/") {
         Some(path) => {
             let (name, rest) = path.split_at(path.find('/').unwrap_or(path.len()));
-            let (name, rest) = (name.to_owned(), Uri::try_from(rest).unwrap_or_default());
+            let name = name.to_owned();
+            let rest = Uri::try_from(rest).unwrap_or_default();
             *request.uri_mut() = rest;
             name
         }

@@ -74,7 +74,8 @@ pub fn describe_all(service: &Service) -> Vec<Description> {
 
 fn describe(service: &Service, name: String, record: &Record) -> Option<Description> {
     let database = service.state().databases.get(record.id)?;
-    let (statistics, settings) = (&database.traffic.statistics, record.settings);
+    let statistics = &database.traffic.statistics;
+    let settings = record.settings;
     Some(Description {
         name,
         bytes: record.bytes(),

@@ -173,10 +173,8 @@ fn token_grants_access_to_one_database() {
 fn stream_cannot_be_resumed_from_another_database() {
     let database = with_login();
     let send = |name, token, body| {
-        let (call, token) = (
-            format!("POST /dev/{name}/v2/pipeline"),
-            format!("Bearer {token}"),
-        );
+        let call = format!("POST /dev/{name}/v2/pipeline");
+        let token = format!("Bearer {token}");
         database
             .with_header(&call, ("authorization", &token), body)
             .1
@@ -203,7 +201,8 @@ fn size_limit_is_enforced() {
             .iter()
             .find_map(|result| result["code"].as_str().map(str::to_owned))
     };
-    let (large, full) = ("INSERT INTO t VALUES (zeroblob(9000))", Some("SQLITE_FULL"));
+    let large = "INSERT INTO t VALUES (zeroblob(9000))";
+    let full = Some("SQLITE_FULL");
     assert_eq!(code(&["CREATE TABLE t (x)", large]), None);
     assert_eq!(code(&[large]).as_deref(), full);
     assert_eq!(code(&["BEGIN", large]).as_deref(), full);

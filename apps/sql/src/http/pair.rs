@@ -29,7 +29,8 @@ pub struct Pair {
 
 impl Pair {
     pub fn start() -> Self {
-        let (dir, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let runtime = Runtime::new().unwrap();
         let members = format!("--members=1={},2={}", free_address(), free_address());
         let start = |id: u64| {
             let data_dir = format!("--data-dir={}/{id}", dir.path().display());

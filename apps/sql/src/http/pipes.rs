@@ -59,7 +59,8 @@ pub struct BodyReader {
 
 impl From<Body> for BodyReader {
     fn from(body: Body) -> Self {
-        let (parts, part) = (body.into_data_stream(), Bytes::new());
+        let parts = body.into_data_stream();
+        let part = Bytes::new();
         Self { parts, part }
     }
 }

@@ -74,7 +74,8 @@ async fn check_all_have_tokens(api: &Api) -> Result<(), Failure> {
 
 /// Sets the policy of a new cluster from this replica's flags.
 pub(super) async fn initialize(api: Arc<Api>) {
-    let (replica, has_token) = (&api.service.replica, !api.options.tokens.is_empty());
+    let replica = &api.service.replica;
+    let has_token = !api.options.tokens.is_empty();
     while api.service.barrier().await.is_err()
         || requires_token(&api).is_none()
             && replica

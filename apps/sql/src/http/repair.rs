@@ -34,7 +34,8 @@ type AnyError = Box<dyn Error + Send + Sync>;
 /// Starts the repair task, and installs the callback that queries a snapshot recipient's inventory.
 pub fn start(api: &Arc<Api>) {
     tokio::spawn(repair_loop(Arc::clone(api)));
-    let (asking, runtime) = (Arc::downgrade(api), Handle::current());
+    let asking = Arc::downgrade(api);
+    let runtime = Handle::current();
     let send_request = move |recipient| {
         let api = asking.upgrade()?;
         runtime.block_on(async {
@@ -123,9 +124,11 @@ async fn repair(api: &Arc<Api>, database: &Arc<Database>) -> bool {
     );
     others.retain(|id| *id != api.id);
     others.shuffle(&mut rand::rng());
-    let (name, mut reasons) = (&database.name, String::new());
+    let name = &database.name;
+    let mut reasons = String::new();
     for other in others {
-        let (api, fetched) = (Arc::clone(api), Arc::clone(database));
+        let api = Arc::clone(api);
+        let fetched = Arc::clone(database);
         let outcome = spawn_blocking(move || {
             let outcome = fetch(&api, &fetched, other);
             fetched.end_repair();

@@ -66,13 +66,11 @@ fn infinite_statement_stops_when_the_client_disconnects() {
 fn statement_is_interrupted_promptly_after_disconnect() {
     let database = Database::new();
     let client = database.client();
-    let (connection, watched) = (
-        client
-            .connection
-            .lock()
-            .expect("lock should not be poisoned"),
-        &client.watched,
-    );
+    let connection = client
+        .connection
+        .lock()
+        .expect("lock should not be poisoned");
+    let watched = &client.watched;
     watched.set_interrupt(Some(Caller::new()), Duration::from_secs(60));
     let sql = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 50) SELECT count(*) FROM n";
     let result = watched.for_client(|| connection.query_row(sql, [], |_| Ok(())));
@@ -126,7 +124,8 @@ fn response_size_limit_covers_the_whole_pipeline() {
 
 #[test]
 fn column_names_and_errors_count_toward_the_response_limit() {
-    let (database, long) = (Database::new(), "x".repeat(1 << 20));
+    let database = Database::new();
+    let long = "x".repeat(1 << 20);
     let store = |id, sql| json!({ "type": "store_sql", "sql_id": id, "sql": sql });
     let texts = [format!("SELECT 1 AS {long}"), format!("SELECT {long}")];
     for entry in [
@@ -149,7 +148,8 @@ fn column_names_and_errors_count_toward_the_response_limit() {
 
 #[test]
 fn transaction_expires_when_the_stream_limit_is_reached() {
-    let (database, streams) = (Database::new(), Streams::new(2));
+    let database = Database::new();
+    let streams = Streams::new(2);
     let batons = [(); 2].map(|()| {
         let mut session = database.session();
         assert_eq!(code(&mut session, "BEGIN"), None);
@@ -163,7 +163,8 @@ fn transaction_expires_when_the_stream_limit_is_reached() {
 
 #[test]
 fn write_transaction_expires_after_the_configured_idle_time() {
-    let (database, streams) = (Database::new(), Streams::new(2));
+    let database = Database::new();
+    let streams = Streams::new(2);
     let minute = Duration::from_secs(60);
     for (write_timeout, idle_seconds, survives) in [
         (WRITE_IDLE_TIMEOUT, 4, true),
@@ -173,7 +174,9 @@ fn write_transaction_expires_after_the_configured_idle_time() {
     ] {
         let mut session = database.session();
         assert_eq!(code(&mut session, "BEGIN IMMEDIATE"), None);
-        let (before, baton, after) = (Instant::now(), streams.put(session), Instant::now());
+        let before = Instant::now();
+        let baton = streams.put(session);
+        let after = Instant::now();
         let since = if survives { before } else { after };
         streams.expire(since + Duration::from_secs(idle_seconds), write_timeout);
         let session = streams.take(&baton.unwrap(), 0);
@@ -184,7 +187,8 @@ fn write_transaction_expires_after_the_configured_idle_time() {
 
 #[test]
 fn stream_keeps_its_settings_between_requests() {
-    let (database, streams) = (Database::new(), Streams::new(1));
+    let database = Database::new();
+    let streams = Streams::new(1);
     for (name, own, usual) in [
         ("foreign_keys", "OFF", "ON"),
         ("analysis_limit", "100", "0"),
@@ -227,7 +231,8 @@ fn unknown_read_consistency_is_rejected() {
 
 #[test]
 fn backup_limit_does_not_block_the_operator() {
-    let (operator, tenant) = ("the-token-of-the-operator", "the-token-of-the-tenant");
+    let operator = "the-token-of-the-operator";
+    let tenant = "the-token-of-the-tenant";
     let database = Database::with(ApiOptions {
         tokens: vec![operator.to_owned()],
         ..ApiOptions::default()

@@ -206,11 +206,9 @@ fn random_file(chance: &mut StdRng) -> Vec<u8> {
     let encoding = ["UTF-8", "UTF-16le", "UTF-16be"]
         .choose(chance)
         .expect("one");
-    let (vacuum, user, application) = (
-        chance.random_range(0..3),
-        chance.random::<i32>(),
-        chance.random::<i32>(),
-    );
+    let vacuum = chance.random_range(0..3);
+    let user = chance.random::<i32>();
+    let application = chance.random::<i32>();
     let mut empty = Plain::with(&format!(
         "PRAGMA page_size = {page_bytes}; PRAGMA encoding = '{encoding}'; PRAGMA auto_vacuum = {vacuum};
          PRAGMA user_version = {user}; PRAGMA application_id = {application}; CREATE TABLE t (x); DROP TABLE t; VACUUM"
@@ -246,11 +244,9 @@ fn random_file(chance: &mut StdRng) -> Vec<u8> {
 }
 
 fn random_write(chance: &mut StdRng) -> String {
-    let (rows, bytes, part) = (
-        chance.random_range(1..60),
-        chance.random_range(0..1_500),
-        chance.random_range(1..5),
-    );
+    let rows = chance.random_range(1..60);
+    let bytes = chance.random_range(0..1_500);
+    let part = chance.random_range(1..5);
     match chance.random_range(0..7) {
         0 => format!("DELETE FROM t WHERE rowid % {part} = 0"),
         1 => format!("UPDATE t SET x = substr(x, 1, {bytes}) WHERE rowid % {part} = 0"),

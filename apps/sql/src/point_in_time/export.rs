@@ -27,7 +27,9 @@ impl ExportOptions {
     /// # Errors
     /// Returns an error if the file exists, or [`ArchivedDatabase::fetch`] fails.
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
-        let (path, name, shown) = (path::absolute(&self.file)?, &self.name, self.file.display());
+        let path = path::absolute(&self.file)?;
+        let name = &self.name;
+        let shown = self.file.display();
         let folder = path.parent().filter(|_| !path.exists());
         let folder =
             folder.ok_or_else(|| format!("{shown} already exists; choose a new file name"))?;

@@ -97,7 +97,8 @@ impl TestCluster {
     /// Creates a cluster whose default database has the row `old`, and pauses the first snapshot.
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("temp dir should be created");
-        let (files, (sender, waiting)) = (Arc::new(Mutex::new(Replica::new())), mpsc::channel());
+        let files = Arc::new(Mutex::new(Replica::new()));
+        let (sender, waiting) = mpsc::channel();
         let shared = Arc::clone(&files);
         let factory = move || PausingMachine {
             files: Arc::clone(&shared),
@@ -165,7 +166,8 @@ impl TestCluster {
 
     fn restore_all(&self, flags: &[&str]) -> Result<(), String> {
         let dir = self.dir.path().display();
-        let (url, data_dir) = (format!("{dir}/archive"), format!("--data-dir={dir}/new"));
+        let url = format!("{dir}/archive");
+        let data_dir = format!("--data-dir={dir}/new");
         let options: RestoreOptions = parse(&[&[url.as_str(), &data_dir], flags].concat());
         options.run::<Machine>().map_err(|error| error.to_string())
     }
@@ -204,7 +206,8 @@ fn corrupt_database_is_rejected_until_the_next_snapshot() {
     cluster.apply(Action::Create("other".into(), NewSettings::default()));
     let write = lock(&cluster.files).write_to("other", "CREATE TABLE t AS SELECT 'other' AS x");
     cluster.apply(write);
-    let (database, mut copy) = (lock(&cluster.files).database(DEFAULT), Vec::new());
+    let database = lock(&cluster.files).database(DEFAULT);
+    let mut copy = Vec::new();
     let view = database.open().and_then(View::open).unwrap();
     view.write_to(&mut copy).unwrap();
     let stored = database.stored();

@@ -92,7 +92,8 @@ fn send((index, mut snapshot): (u64, impl Snapshot), to: &mut Replica) -> io::Re
 }
 
 fn install(index: u64, mut bytes: &[u8], to: &mut Replica) -> io::Result<()> {
-    let (position, stager) = (LogId::new(index, 1), to.machine.stager());
+    let position = LogId::new(index, 1);
+    let stager = to.machine.stager();
     let head = stager
         .expect("state machine should have a stager")
         .stage(position, &mut bytes)?;
@@ -109,7 +110,8 @@ fn corrupt_row(path: &Path) {
 }
 
 fn copy_of(replica: &Replica, name: &str, for_replica: &Replica) -> NewFile {
-    let (view, mut bytes) = (View::open(replica.file(name)), Vec::new());
+    let view = View::open(replica.file(name));
+    let mut bytes = Vec::new();
     view.expect("view should open")
         .write_to(&mut bytes)
         .expect("database should be intact");
@@ -189,7 +191,8 @@ fn corrupt_database_is_isolated_and_repaired_under_writes() {
     );
     assert_eq!(follower.dump_of("b"), leader.0.dump_of("b"));
 
-    let (database, old) = (follower.database("a"), copy_of(&leader.0, "a", &follower));
+    let database = follower.database("a");
+    let old = copy_of(&leader.0, "a", &follower);
     leader.write("a", &insert(3));
     let follower = leader.feed(follower);
     assert!(
@@ -227,7 +230,8 @@ fn corruption_is_detected_before_a_client_read() {
 #[test]
 fn leader_does_not_propose_a_corrupt_page() {
     let leader = Leader::with(&["a"]).0;
-    let (database, file) = (leader.database("a"), leader.file("a"));
+    let database = leader.database("a");
+    let file = leader.file("a");
     let checkpoint = "PRAGMA wal_checkpoint(TRUNCATE)";
     leader
         .client_of("a")
@@ -287,7 +291,9 @@ fn log_applies_after_a_snapshot_with_newer_or_deleted_files() {
 
 #[test]
 fn corrupt_snapshot_changes_nothing() {
-    let (leader, mut follower, mut bytes) = (Leader::with(&["a"]), Replica::new(), Vec::new());
+    let leader = Leader::with(&["a"]);
+    let mut follower = Replica::new();
+    let mut bytes = Vec::new();
     let (index, mut snapshot) = leader.snapshot(Inventory::new());
     snapshot
         .write_to(&mut bytes)
@@ -305,8 +311,10 @@ fn receipt_is_recorded_only_if_its_change_applies() {
     let calls = [(); 3].map(|()| local.receipts.expect());
     let action = small(replica.write(TABLE));
     for awaited in &calls[..2] {
-        let (call, answer) = (awaited.call, Some("done".into()));
-        let (action, receipts) = (action.clone(), vec![Receipt { call, answer }]);
+        let call = awaited.call;
+        let answer = Some("done".into());
+        let action = action.clone();
+        let receipts = vec![Receipt { call, answer }];
         replica.apply_command(Command { action, receipts });
     }
     assert_eq!(

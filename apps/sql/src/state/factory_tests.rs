@@ -29,11 +29,13 @@ fn io_errors_are_not_reported_as_corruption() {
 
 #[test]
 fn old_files_are_closed_before_the_directory_is_reopened() {
-    let (dir, factory) = (tempfile::tempdir().unwrap(), Factory::default());
+    let dir = tempfile::tempdir().unwrap();
+    let factory = Factory::default();
     let machine = factory.open(dir.path()).unwrap();
     let database = machine.shared.databases.get_or_add(0, DEFAULT);
     let file = database.open().unwrap();
-    let (open_file, view) = (Arc::downgrade(&file), View::open(file).unwrap());
+    let open_file = Arc::downgrade(&file);
+    let view = View::open(file).unwrap();
     drop(machine);
     assert!(matches!(database.open(), Err(PagesError::Closed)));
     assert!(matches!(view.page(1), Err(PagesError::Closed)));
@@ -47,7 +49,8 @@ fn old_files_are_closed_before_the_directory_is_reopened() {
 
 #[test]
 fn obsolete_database_of_a_dropped_state_machine_removes_no_file() {
-    let (dir, factory) = (tempfile::tempdir().unwrap(), Factory::default());
+    let dir = tempfile::tempdir().unwrap();
+    let factory = Factory::default();
     let machine = factory.open(dir.path()).unwrap();
     let old = machine.shared.databases.get_or_add(0, DEFAULT);
     machine.shared.databases.remove(|_| true);

@@ -111,7 +111,8 @@ impl Flusher {
             failure: None,
         };
         let shared = Arc::new((Mutex::new(shared), Condvar::new()));
-        let (folder, own) = (File::open(databases.directory())?, Arc::clone(&shared));
+        let folder = File::open(databases.directory())?;
+        let own = Arc::clone(&shared);
         let thread = thread::Builder::new().name("sql-flush".into());
         let thread = Some(thread.spawn(move || run(&own, &folder, &databases))?);
         Ok(Self { shared, thread })

@@ -291,7 +291,8 @@ fn count_after(
     before: u32,
     pages: impl Iterator<Item = Result<Page, PagesError>>,
 ) -> Result<Result<u32, &'static str>, PagesError> {
-    let (mut count, mut new) = (before, BTreeSet::new());
+    let mut count = before;
+    let mut new = BTreeSet::new();
     for page in pages {
         let page = page?;
         if let Err(reason) = page.check() {

@@ -48,7 +48,8 @@ pub struct ReceiptGuard<'a> {
 impl Receipts {
     /// Registers a new request.
     pub fn expect(&self) -> ReceiptGuard<'_> {
-        let (receipts, call) = (self, rand::random());
+        let receipts = self;
+        let call = rand::random();
         lock(&self.0).insert(call, ReceiptStatus::Nothing);
         ReceiptGuard { receipts, call }
     }

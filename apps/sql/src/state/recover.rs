@@ -43,7 +43,8 @@ mod tests {
         let mut replica = Replica::new();
         assert!(replica.apply(&replica.write_to(DEFAULT, "CREATE TABLE t (x)")));
         drop(replica.machine);
-        let (recovery, dir) = (Recovery::accept_data_loss(), replica.dir.path());
+        let recovery = Recovery::accept_data_loss();
+        let dir = replica.dir.path();
         let error = Machine::add_state(recovery.clone(), dir, 0).unwrap_err();
         assert!(error.to_string().contains("contains entry 1"), "{error}");
         assert!(Machine::add_state(recovery, dir, 1).is_ok());

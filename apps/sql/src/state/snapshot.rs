@@ -51,7 +51,8 @@ impl SnapshotHeader {
     /// # Errors
     /// Returns an error if reading fails, or the header is invalid.
     pub fn read(from: &mut dyn Read) -> io::Result<Self> {
-        let (mut length, mut bytes) = ([0; 8], Vec::new());
+        let mut length = [0; 8];
+        let mut bytes = Vec::new();
         from.read_exact(&mut length)?;
         let length = u64::from_le_bytes(length);
         from.take(length).read_to_end(&mut bytes)?;

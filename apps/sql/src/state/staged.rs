@@ -137,7 +137,8 @@ impl StagedPages {
 }
 
 fn record(page: &Page) -> Vec<u8> {
-    let (number, hash) = (page.number.to_le_bytes(), page.hash().to_le_bytes());
+    let number = page.number.to_le_bytes();
+    let hash = page.hash().to_le_bytes();
     [&number[..], &hash, &page.content].concat()
 }
 

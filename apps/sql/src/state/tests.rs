@@ -122,7 +122,8 @@ impl Replica {
         let change = change
             .expect(statements)
             .expect("statements should change a page");
-        let (name, id) = (name.to_owned(), self.database(name).id);
+        let id = self.database(name).id;
+        let name = name.to_owned();
         Action::Change(NewPages {
             name,
             id,
@@ -238,7 +239,8 @@ const TRANSACTIONS: &[&str] = &[
 
 #[test]
 fn transaction_changes_reach_all_replicas() {
-    let (mut here, mut there) = (Replica::new(), Replica::new());
+    let mut here = Replica::new();
+    let mut there = Replica::new();
     let plain = Connection::open_in_memory().expect("in-memory database should open");
     for statements in TRANSACTIONS {
         plain.execute_batch(statements).expect(statements);
@@ -308,7 +310,8 @@ fn no_change_is_missed_after_an_external_connection() {
 
 #[test]
 fn undetectable_changes_are_not_treated_as_empty() {
-    let (mut replica, other) = (Replica::new(), Replica::new());
+    let mut replica = Replica::new();
+    let other = Replica::new();
     assert!(replica.apply(&small(
         replica.write("CREATE TABLE a (x); INSERT INTO a VALUES (1)")
     )));
@@ -386,7 +389,8 @@ fn preempted_writer_proposes_nothing() {
 fn corrupt_or_missing_catalog_is_reported_as_corruption() {
     let mut replica = Replica::new();
     assert!(replica.apply(&small(replica.write("CREATE TABLE a (x)"))));
-    let (directory, catalog) = (replica.dir.path(), replica.dir.path().join("catalog"));
+    let directory = replica.dir.path();
+    let catalog = replica.dir.path().join("catalog");
     let mut bytes = fs::read(&catalog).expect("file should exist");
     bytes[0] ^= 1;
     fs::write(&catalog, bytes).expect("file should be writable");
@@ -512,7 +516,8 @@ fn staged_change_can_be_retried_after_an_io_error() {
 
     let database = replica.database(DEFAULT);
     while !database.close_if_idle() {}
-    let (path, moved) = (replica.path(DEFAULT), replica.dir.path().join("moved"));
+    let path = replica.path(DEFAULT);
+    let moved = replica.dir.path().join("moved");
     fs::rename(&path, &moved).unwrap();
     fs::create_dir(&path).unwrap();
     assert_eq!(

@@ -129,7 +129,8 @@ fn verbs_of_batch(batch: &Batch) -> Vec<Verb> {
 impl Results {
     /// Encodes the response body. A baton lets the client continue its stream.
     pub fn into_bytes(self, baton: Option<String>) -> Bytes {
-        let (base_url, infinities) = (None, self.infinities());
+        let base_url = None;
+        let infinities = self.infinities();
         let body = match self {
             Self::Pipeline(results) => json(&PipelineRespBody {
                 baton,

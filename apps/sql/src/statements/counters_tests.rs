@@ -6,7 +6,8 @@ use crate::statements::session_tests::{Database, send_request};
 
 #[test]
 fn counters_match_sqlite_after_full_text_writes() {
-    let (database, oracle) = (Database::new(), Connection::open_in_memory().unwrap());
+    let database = Database::new();
+    let oracle = Connection::open_in_memory().unwrap();
     let mut session = database.session();
     let create = "CREATE TABLE notes (body)";
     oracle.execute_batch(create).unwrap();

@@ -8,7 +8,8 @@ use rusqlite::{Connection, ffi};
 
 /// Returns whether a `COMMIT` would fail now because of a deferred foreign key violation.
 pub fn has_broken_foreign_keys(connection: &Connection) -> bool {
-    let (mut broken, mut highest) = (0, 0);
+    let mut broken = 0;
+    let mut highest = 0;
     // SAFETY: the handle is open while the connection is borrowed, and no other thread uses it.
     // Both pointers point to live integers.
     let code = unsafe {
@@ -20,7 +21,8 @@ pub fn has_broken_foreign_keys(connection: &Connection) -> bool {
 
 /// Returns the size of the page cache, which includes the changes of the open transaction.
 pub fn cache_bytes(connection: &Connection) -> i32 {
-    let (mut bytes, mut highest) = (0, 0);
+    let mut bytes = 0;
+    let mut highest = 0;
     // SAFETY: as in `has_broken_foreign_keys`.
     unsafe {
         let what = ffi::SQLITE_DBSTATUS_CACHE_USED;

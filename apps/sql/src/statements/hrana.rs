@@ -210,7 +210,8 @@ fn text(stream: &Stream, sql: &Option<String>, number: Option<i32>) -> Result<St
 fn execute(session: &mut impl Statements, statement: &Stmt) -> Result<StmtResult, Failure> {
     let stream = session.stream();
     let sql = text(stream, &statement.sql, statement.sql_id)?;
-    let (mut bytes, statistics) = (stream.answer_bytes, Arc::clone(&stream.statistics));
+    let mut bytes = stream.answer_bytes;
+    let statistics = Arc::clone(&stream.statistics);
     let wants_rows = statement.want_rows.unwrap_or(true);
     let result = session.execute(&sql, &mut |prepared| {
         value::bind(

@@ -23,7 +23,8 @@ fn unknown_quoted_column_is_rejected() {
 
 #[test]
 fn existing_schema_with_double_quoted_strings_is_usable() {
-    let (database, file) = (Database::new(), tempfile::NamedTempFile::new().unwrap());
+    let database = Database::new();
+    let file = tempfile::NamedTempFile::new().unwrap();
     let schema = r#"CREATE TABLE t (x CHECK (x <> "bad"), y DEFAULT "none");
         CREATE INDEX i ON t (x) WHERE y = "none";
         CREATE VIEW v AS SELECT "text""#;

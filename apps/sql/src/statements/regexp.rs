@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn cached_patterns_are_limited() {
-        let (connection, cached) = (Connection::open_in_memory().unwrap(), Arc::new(()));
+        let connection = Connection::open_in_memory().unwrap();
+        let cached = Arc::new(());
         let counter = Arc::downgrade(&cached);
         register_with(&connection, cached).unwrap();
         let sql = format!("SELECT 0{}", " + ('a' REGEXP 'a')".repeat(50));

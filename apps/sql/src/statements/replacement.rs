@@ -173,7 +173,8 @@ mod tests {
     #[test]
     fn wait_for_an_unknown_outcome_ends_with_the_state_machine() {
         let cluster = session_tests::Database::new();
-        let (service, database) = (Arc::clone(&cluster.service), cluster.default());
+        let service = Arc::clone(&cluster.service);
+        let database = cluster.default();
         service.replica.stop().wait().unwrap();
         let (sender, result) = mpsc::channel();
         thread::spawn(move || sender.send(was_applied(&service, &database, 0)));

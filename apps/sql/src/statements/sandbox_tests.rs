@@ -57,10 +57,8 @@ fn direct_only_functions_are_denied() {
 
 #[test]
 fn statements_cannot_open_other_files() {
-    let (database, dir) = (
-        Database::new(),
-        tempfile::tempdir().expect("temp dir should be created"),
-    );
+    let database = Database::new();
+    let dir = tempfile::tempdir().expect("temp dir should be created");
     let file = format!("file:{}/other?mode=rwc", dir.path().display());
     for sql in ["ATTACH ? AS other", "ATTACH ? || '' AS other", "DETACH ?"] {
         assert_eq!(database.code_with(sql, &file), "SQLITE_AUTH", "{sql}");

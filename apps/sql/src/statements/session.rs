@@ -237,8 +237,10 @@ impl Session {
         mut prepared: Prepared<'_>,
         run: Run<'_, T>,
     ) -> Result<T, Failure> {
-        let (connection, kind) = (prepared.connection, prepared.seen.kind);
-        let (writes, is_read_only) = (prepared.seen.writes, prepared.seen.is_read_only);
+        let connection = prepared.connection;
+        let kind = prepared.seen.kind;
+        let writes = prepared.seen.writes;
+        let is_read_only = prepared.seen.is_read_only;
         let is_lost = self.is_lost(connection);
         let client = self.client.clone();
         let mut run = || {

@@ -121,7 +121,8 @@ impl Database {
 
     /// Returns the command that would replicate a statement's changes.
     pub fn command(&self, sql: &str) -> Command {
-        let (client, file) = (self.client(), self.file());
+        let client = self.client();
+        let file = self.file();
         let client = client
             .connection
             .lock()
@@ -191,7 +192,8 @@ pub fn pipeline(statements: &[&str]) -> String {
 /// Runs a statement and returns its first column.
 pub fn send_request(session: &mut Session, sql: &str) -> Result<Vec<i64>, Failure> {
     session.execute(sql, &mut |prepared| {
-        let (mut rows, mut found) = (Vec::new(), prepared.statement.raw_query());
+        let mut rows = Vec::new();
+        let mut found = prepared.statement.raw_query();
         while let Some(row) = found.next()? {
             rows.push(row.get(0)?);
         }
@@ -326,7 +328,8 @@ fn results_use_the_latest_schema() {
 #[test]
 fn transaction_sees_schema_changes_before_its_first_read() {
     let database = Database::new();
-    let (mut client, mut other) = (database.session(), database.session());
+    let mut client = database.session();
+    let mut other = database.session();
     assert_eq!(client.execute_all("SELECT * FROM t; BEGIN"), Ok(()));
     assert_eq!(code(&mut other, "ALTER TABLE t ADD COLUMN y"), None);
     // Loading the schema does not take a snapshot, so the other client's commit does not cause a
@@ -353,7 +356,8 @@ fn read_waits_for_a_committed_but_unapplied_table() {
     while service.replica.status().committed <= service.replica.status().applied {
         thread::yield_now();
     }
-    let (mut reader, mut describer) = (database.session(), database.session());
+    let mut reader = database.session();
+    let mut describer = database.session();
     let (answers, answered) = mpsc::channel();
     thread::scope(|scope| {
         let sql = "SELECT x FROM n";
@@ -497,7 +501,8 @@ fn runtime_corruption_is_reported_as_database_corrupt() {
 
 #[test]
 fn idle_transaction_does_not_survive_its_state_machine() {
-    let (database, streams) = (Database::new(), Streams::new(10));
+    let database = Database::new();
+    let streams = Streams::new(10);
     let mut session = database.session();
     send_request(&mut session, "BEGIN").unwrap();
     send_request(&mut session, "SELECT x FROM t").unwrap();
@@ -513,7 +518,8 @@ fn idle_transaction_does_not_survive_its_state_machine() {
 #[test]
 fn failed_statement_leaves_no_snapshot_behind() {
     let database = Database::new();
-    let (mut session, mut other) = (database.session(), database.session());
+    let mut session = database.session();
+    let mut other = database.session();
     let create =
         "CREATE VIRTUAL TABLE r USING rtree(id, low, high); INSERT INTO r VALUES (1, 1, 2)";
     assert_eq!(session.execute_all(create), Ok(()));

@@ -150,7 +150,8 @@ impl GroupMember<'_> {
             (Kind::RollBack, true) => self.roll_back(),
             (Kind::Plain, _) if !seen.needs_own_connection && (may_write || !seen.writes) => {
                 self.is_writing |= seen.writes;
-                let (watched, connection) = (self.shared.watched, self.shared.connection);
+                let watched = self.shared.watched;
+                let connection = self.shared.connection;
                 let result = watched.in_transaction(connection, || run(&mut prepared));
                 drop(prepared);
                 self.after_statement(result.as_ref().err());

@@ -50,7 +50,8 @@ impl TempBudget {
     /// Creates a handle to the budget of the file `database`. Call it before opening a connection.
     pub fn new(database: &Path, used: &Arc<AtomicU64>) -> Self {
         INNER_OPEN.get_or_init(register);
-        let (database, used) = (database.into(), Arc::clone(used));
+        let database = database.into();
+        let used = Arc::clone(used);
         Self { database, used }
     }
 

@@ -41,7 +41,9 @@ impl<'a> Tokens<'a> {
     /// Consumes one item of a comma-separated list, and returns it without surrounding comments.
     pub fn list_item(&mut self) -> &'a str {
         self.0 = without_leading_comments(self.0);
-        let (start, mut ahead, mut depth) = (self.0, self.clone(), 0_usize);
+        let start = self.0;
+        let mut ahead = self.clone();
+        let mut depth = 0_usize;
         loop {
             match (ahead.next(), depth) {
                 (None | Some(";"), _) | (Some("," | ")"), 0) => break,

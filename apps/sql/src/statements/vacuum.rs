@@ -22,7 +22,8 @@ pub fn run(
     hooks: &Arc<HookState>,
 ) -> Result<(), Failure> {
     service.disk.admit()?;
-    let (file, state) = (database.open()?, service.state());
+    let file = database.open()?;
+    let state = service.state();
     let base = Base::acquire(service, &file)?;
     hooks.start_snapshot();
     let source = sandbox::open_internal(&file.stored.path, hooks.interrupt_check())?;

@@ -25,7 +25,8 @@ pub fn bind(
         return Err(Failure::new("ARGS_BOTH_POSITIONAL_AND_NAMED", text));
     }
     let named: HashMap<_, _> = named.iter().map(|arg| (&*arg.name, &arg.value)).collect();
-    let (count, given) = (statement.parameter_count(), positional.len() + named.len());
+    let count = statement.parameter_count();
+    let given = positional.len() + named.len();
     if given > count {
         return Err(invalid(format!(
             "too many parameters, expected {count} found {given}"

@@ -66,7 +66,8 @@ fn execute(database: &Database, endpoint: &str, statement: &str) -> String {
 }
 
 fn insert_statement(values: &[Value], is_named: bool) -> String {
-    let (mut rows, mut args) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut args = Vec::new();
     for (index, value) in values.iter().map(encode).enumerate() {
         if is_named {
             rows.push(format!("(:p{index})"));
@@ -77,7 +78,8 @@ fn insert_statement(values: &[Value], is_named: bool) -> String {
         }
     }
     let field = if is_named { "named_args" } else { "args" };
-    let (rows, args) = (rows.join(","), args.join(","));
+    let rows = rows.join(",");
+    let args = args.join(",");
     format!(r#"{{"sql":"INSERT INTO t VALUES {rows}","{field}":[{args}]}}"#)
 }
 
@@ -91,7 +93,8 @@ fn stored_values(database: &Database) -> Vec<Value> {
 
 #[test]
 fn values_round_trip_through_every_endpoint() {
-    let (database, mut rng) = (Database::new(), StdRng::seed_from_u64(1));
+    let database = Database::new();
+    let mut rng = StdRng::seed_from_u64(1);
     for (endpoint, is_named) in ENDPOINTS
         .iter()
         .flat_map(|endpoint| [(endpoint, false), (endpoint, true)])

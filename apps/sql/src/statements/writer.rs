@@ -165,7 +165,8 @@ impl Writer {
     }
 
     fn run_calls(&self, mut shared: SharedTransaction<'_>, group: &mut Group) {
-        let (queue, started_at) = (&self.database.traffic.writes, Instant::now());
+        let queue = &self.database.traffic.writes;
+        let started_at = Instant::now();
         let mut next = queue.next_if(|_| true);
         shared.is_alone = next.as_ref().is_some_and(|queued| queued.is_alone) || queue.count() == 0;
         while let Some(waiting) = next {

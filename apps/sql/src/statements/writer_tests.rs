@@ -16,7 +16,8 @@ impl Database {
     /// entries used.
     fn together(&self, calls: &[&[&str]]) -> (Vec<Vec<Value>>, u64) {
         let commits = || self.service.commits.load(Ordering::Relaxed);
-        let (before, database) = (commits(), self.default());
+        let before = commits();
+        let database = self.default();
         let turn = self
             .service
             .acquire_write_permit(&self.file())
@@ -239,19 +240,15 @@ fn no_op_write_sees_the_latest_state() {
     // A leader performs one read barrier before it serves its first request.
     database.call(&["SELECT 1"]);
     // The entry is committed, but the replica cannot apply it yet.
-    let (command, (hold, held)) = (
-        database.command("INSERT INTO t VALUES (1)"),
-        std::sync::mpsc::channel::<()>(),
-    );
+    let command = database.command("INSERT INTO t VALUES (1)");
+    let (hold, held) = std::sync::mpsc::channel::<()>();
     let _holding = service.replica.read_stale(move |_| held.recv());
     let _proposed = service.replica.propose(command);
     while service.replica.status().committed <= service.replica.status().applied {
         thread::yield_now();
     }
-    let (statistics, update) = (
-        database.default().traffic.statistics.clone(),
-        "UPDATE t SET x = 2",
-    );
+    let statistics = database.default().traffic.statistics.clone();
+    let update = "UPDATE t SET x = 2";
     let before = statistics.count();
     thread::scope(|scope| {
         let call = scope.spawn(|| database.call(&[update]));

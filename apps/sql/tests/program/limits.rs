@@ -44,7 +44,8 @@ fn levels(count: usize, level: impl Fn(usize) -> String) -> String {
 #[test]
 fn deep_nesting_does_not_overflow_the_stack() {
     let sql = start(&[]);
-    let (nots, unions) = ("~".repeat(900), " UNION SELECT 1".repeat(400));
+    let nots = "~".repeat(900);
+    let unions = " UNION SELECT 1".repeat(400);
     let with = |tables| format!("WITH t0 AS (SELECT x FROM t){tables} SELECT x FROM t50");
     let expressions = levels(50, |n| {
         format!(", t{n} AS (SELECT {nots}x x FROM t{})", n - 1)
@@ -78,7 +79,9 @@ fn memory_limit_fails_only_the_statement_that_exceeds_it() {
         |rows| format!("INSERT INTO t SELECT zeroblob(1000) FROM generate_series(1, {rows});");
     let wide = levels(40, |n| format!(", zeroblob(1000000) || {n}"));
     let transaction = format!("BEGIN; {}", insert(1_000).repeat(40));
-    let (wide, large, small) = (format!("SELECT 0{wide}"), insert(40_000), insert(1_000));
+    let wide = format!("SELECT 0{wide}");
+    let large = insert(40_000);
+    let small = insert(1_000);
     let scripts = [&wide, &large, &transaction, "ROLLBACK", &small];
     let results = thread::scope(|scope| {
         let client = scope.spawn(|| codes(&sql, "default", &scripts));

@@ -117,7 +117,8 @@ fn restart_leader_under_load() -> Result<(), String> {
     let is_done = &AtomicBool::new(false);
     let counts = thread::scope(|scope| {
         let clients = Vec::from_iter((0..12).map(|number| {
-            let (replica, request) = (&followers[number % 2], requests[number % 3]);
+            let replica = &followers[number % 2];
+            let request = requests[number % 3];
             let is_write = usize::from(request.1 == INSERT);
             scope.spawn(move || is_write * repeat(replica, request, is_done))
         }));
@@ -190,7 +191,8 @@ fn terminate_preferred_leader_during_slow_request() -> Result<(), String> {
 #[test]
 fn tokens_rotate_and_a_replica_without_one_serves_nothing() {
     let cluster = Archived::new(SQL, 1);
-    let (old, new) = ("Authorization: Bearer old", "Authorization: Bearer new");
+    let old = "Authorization: Bearer old";
+    let new = "Authorization: Bearer new";
     for (tokens, expected) in [("old", [200, 401]), ("new\nold\n", [200, 200])] {
         fs::write(cluster.path("tokens"), tokens).unwrap();
         let mut sql = cluster.serve_one(1, &["--token-file=tokens"]);

@@ -29,11 +29,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
         };
         let mut command = vec![0; size as usize];
         File::open("/dev/urandom")?.read_exact(&mut command)?;
-        let (command, start, period) = (
-            Bytes::from(command),
-            Instant::now(),
-            Duration::from_millis(millis),
-        );
+        let command = Bytes::from(command);
+        let start = Instant::now();
+        let period = Duration::from_millis(millis);
         let tasks = JoinSet::from_iter((0..clients).map(|number| {
             let pause = Duration::from_millis(pause * number / clients);
             client(
@@ -45,7 +43,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }));
         let mut latencies = tasks.join_all().await.concat();
         latencies.sort_unstable();
-        let (is_leader, count) = (replica.status().state == State::Leader, latencies.len());
+        let is_leader = replica.status().state == State::Leader;
+        let count = latencies.len();
         let median = latencies.get(count / 2).map_or(0.0, Duration::as_secs_f64);
         println!("[{is_leader}, {count}, {median}]");
     }

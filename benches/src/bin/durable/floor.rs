@@ -174,8 +174,11 @@ fn echo(listener: TcpListener) {
 /// Returns three median latencies in microseconds: for the round trip, for the write and sync, and
 /// for the two steps combined.
 fn run(stream: &mut TcpStream, file: &File, time: Duration) -> io::Result<[f64; 3]> {
-    let (mut trips, mut flushes, mut boths) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut message, page) = ([1; TRIP_BYTES], [2; WRITE_BYTES]);
+    let mut trips = Vec::new();
+    let mut flushes = Vec::new();
+    let mut boths = Vec::new();
+    let mut message = [1; TRIP_BYTES];
+    let page = [2; WRITE_BYTES];
     let mut offset = 0;
     let until = Instant::now() + time;
     while Instant::now() < until {

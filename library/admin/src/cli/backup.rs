@@ -34,7 +34,8 @@ pub(super) async fn save(client: &Client, path: &Path, output: Output) -> Result
     fs::rename(file.path(), path)?;
     RealDisk.sync_dir(&dir)?;
 
-    let (cluster, index) = (format!("{:x}", backup.cluster()), backup.position().index);
+    let cluster = format!("{:x}", backup.cluster());
+    let index = backup.position().index;
     let bytes = file.as_file().metadata()?.len();
     let text = format!(
         "saved cluster {cluster} at index {index} in {} ({bytes} bytes)",

@@ -89,7 +89,8 @@ impl Target {
         let http = Http { tls, token };
         let addresses = self.endpoints.iter();
         let probes = addresses.map(|address| Endpoint::probe(&http, address));
-        let (mut endpoints, mut errors) = (Vec::new(), Vec::new());
+        let mut endpoints = Vec::new();
+        let mut errors = Vec::new();
         for probed in join_all(probes).await {
             match probed {
                 Ok(endpoint) => endpoints.push(endpoint),
@@ -212,7 +213,8 @@ impl Client {
         path: &str,
         body: Option<String>,
     ) -> Result<Body, RequestError> {
-        let (deadline, address) = (Instant::now() + CHANGE_TIMEOUT, &self.endpoints[0].address);
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
+        let address = &self.endpoints[0].address;
         loop {
             let response = self.http.open(address, path, body.clone());
             match timeout(RESPONSE_TIMEOUT, response).await.map_err(lost)? {

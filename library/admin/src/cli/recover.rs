@@ -47,7 +47,8 @@ impl RecoverArgs {
         let dir = &self.data_dir;
         let survivor = inspect_cluster(dir)?;
         if survivor.membership.is_witness(survivor.replica) {
-            let (replica, dir) = (survivor.replica, dir.clone());
+            let replica = survivor.replica;
+            let dir = dir.clone();
             return Err(RecoverError::Witness { replica, dir }.into());
         }
         let mut text = describe_survivor(&survivor, dir, |id| id.to_string());
@@ -145,7 +146,8 @@ pub fn describe_consequences(survivor: &Survivor, command: &str, more: &str) -> 
 
 /// Describes the result of a recovery, and the next steps.
 pub fn describe_recovery(recovered: &Recovered) -> String {
-    let (id, cluster) = (recovered.member.id, recovered.cluster);
+    let id = recovered.member.id;
+    let cluster = recovered.cluster;
     format!("recovered: replica {id} is the only member of cluster {cluster:x}\n{NEXT_STEPS}\n")
 }
 

@@ -82,7 +82,8 @@ impl RestoreArgs {
         let backup = verify(&self.backup).map_err(unusable(&self.backup))?;
         let cluster = Staging::new(&self.data_dir).restore(false, |dir| fill(&backup, dir))?;
 
-        let (id, index) = (self.id, backup.position().index);
+        let id = self.id;
+        let index = backup.position().index;
         let next_steps = match self.members.len() {
             1 => NEXT_STEPS,
             _ => {

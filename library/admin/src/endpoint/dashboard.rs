@@ -42,7 +42,8 @@ impl<M: RawStateMachine> Peers for Members<M> {
     }
 
     fn open(&self, address: &str) -> Pin<Box<dyn Future<Output = io::Result<Body>> + Send>> {
-        let (http, address) = (self.http.clone(), address.to_owned());
+        let http = self.http.clone();
+        let address = address.to_owned();
         Box::pin(async move {
             let body = http.open(&address, "/dashboard/reports", None).await;
             body.map_err(io::Error::other)

@@ -158,7 +158,8 @@ impl Admin {
         self.tls.as_ref().map(Tls::check).transpose()?;
         let tls = self.tls.clone();
         let (builder, routes) = self.into_routes(builder)?;
-        let (replica, port) = (builder.weak_replica(), listener.local_addr()?.port());
+        let replica = builder.weak_replica();
+        let port = listener.local_addr()?.port();
         let announce = announce_port_of(move || replica.upgrade(), PORT_NAME, port);
         let mut stopped = routes.stopped.clone();
         Server::new(routes, tls, needs_certificate).spawn(listener, async move {

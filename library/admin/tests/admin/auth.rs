@@ -95,7 +95,8 @@ impl Service {
         let dashboard = DASHBOARD.map(|path| ("GET", path, ""));
         for (method, path, body) in API.into_iter().chain(dashboard) {
             let code = client.request(method, path, body).ok();
-            let (code, header) = (code.map(|response| response.code), &client.authorization);
+            let code = code.map(|response| response.code);
+            let header = &client.authorization;
             assert_eq!(code, expected, "{method} {path} with {header:?}");
         }
         assert_eq!(state(), before);
@@ -141,7 +142,8 @@ fn basic(password: &str) -> String {
 fn check_token_is_required(is_nested: bool, is_joining: bool) {
     let service = Service::start(admin().tokens(["", "second"]), is_nested, is_joining);
     service.assert_rejects(&service.client(), Some(401));
-    let (wrong, empty) = (basic("wrong"), basic(""));
+    let wrong = basic("wrong");
+    let empty = basic("");
     let bearers = ["Bearer wrong", "Bearer ", "Bearer secre", "Bearer secrets"];
     for header in bearers.into_iter().chain([TOKEN, &wrong, &empty]) {
         service.assert_rejects(&service.client().with_authorization(header), Some(401));

@@ -87,10 +87,8 @@ fn status_shows_why_a_member_is_joining() {
 #[test]
 fn endpoints_of_different_clusters_are_rejected() {
     let [hosts, others] = [Hosts::new(), Hosts::new()];
-    let ([node], [other]) = (
-        hosts.cluster::<Counter, 1>(),
-        others.cluster::<Counter, 1>(),
-    );
+    let [node] = hosts.cluster::<Counter, 1>();
+    let [other] = others.cluster::<Counter, 1>();
     node.add(1);
     other.add(1);
     let endpoints = format!("--endpoints {},http://{}", node.endpoint, other.endpoint);
@@ -136,7 +134,8 @@ fn status_shows_a_moved_member_until_it_is_updated() {
 #[test]
 fn commands_reach_a_nested_router() {
     let service = Service::start(admin(), true, false);
-    let (hosts, node) = (&service.hosts, &service.node);
+    let hosts = &service.hosts;
+    let node = &service.node;
     assert_contains(&hosts.healthy_status(node, "").text(), "leader");
     assert_contains(&hosts.run_at(node, "backup file").text(), "saved");
 }

@@ -26,7 +26,8 @@ fn await_value(node: &Node<Counter>, series: &str, condition: impl Fn(f64) -> bo
 
 #[test]
 fn metrics_join_the_registry_of_the_application() {
-    let (hosts, registry) = (Hosts::new(), Registry::new());
+    let hosts = Hosts::new();
+    let registry = Registry::new();
     let node = Node::<Counter>::start_with(hosts.initial(1, 1), admin().registry(&registry));
     let orders = IntCounter::new("orders_total", "Orders.").unwrap();
     registry.register(Box::new(orders.clone())).unwrap();

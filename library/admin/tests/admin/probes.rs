@@ -50,7 +50,8 @@ fn endpoint_responds_while_the_factory_is_blocked() {
     // The second start finds the data of the first.
     for _ in 0..2 {
         let (builder, endpoint) = serve(hosts.initial(1, 1), admin());
-        let ((entered, has_entered), (release, released)) = (mpsc::channel(), mpsc::channel());
+        let (entered, has_entered) = mpsc::channel();
+        let (release, released) = mpsc::channel();
         let factory = move || {
             entered.send(()).unwrap();
             released.recv().unwrap_or(());

@@ -27,7 +27,8 @@ impl Certificates {
             params.distinguished_name.push(DnType::CommonName, name);
             params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
             let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap());
-            let (issuer, key) = (issuer.unwrap(), KeyPair::generate().unwrap());
+            let issuer = issuer.unwrap();
+            let key = KeyPair::generate().unwrap();
             let params = CertificateParams::new(["localhost".into(), "127.0.0.1".into()]);
             let own = params.unwrap().signed_by(&key, &issuer).unwrap();
             let path = dir.path().join(name);
@@ -131,7 +132,8 @@ fn anonymous_tls_client_needs_a_configured_token() {
 
 #[test]
 fn tls_does_not_count_as_credentials_of_a_router() {
-    let (files, hosts) = (Certificates::new(), Hosts::new());
+    let files = Certificates::new();
+    let hosts = Hosts::new();
     let admin = Admin::new().tls(files.tls("trusted"));
     let attached = admin.attach(hosts.initial::<Counter>(1, 1));
     assert!(matches!(attached, Err(ServeError::NoCredentials)));
@@ -139,7 +141,8 @@ fn tls_does_not_count_as_credentials_of_a_router() {
 
 #[test]
 fn unusable_certificate_prevents_the_start() {
-    let (files, hosts) = (Certificates::new(), Hosts::new());
+    let files = Certificates::new();
+    let hosts = Hosts::new();
     let admin = admin().tls(files.tls("missing"));
     let served = admin.serve_on(hosts.initial::<Counter>(1, 1), listen().0);
     assert!(matches!(served, Err(ServeError::Io(_))));
@@ -149,7 +152,8 @@ fn unusable_certificate_prevents_the_start() {
 fn command_presents_its_certificate_and_verifies_the_replica() {
     let files = Certificates::new();
     let service = Service::start(admin().tls(files.tls("trusted")), false, false);
-    let (hosts, node) = (&service.hosts, &service.node);
+    let hosts = &service.hosts;
+    let node = &service.node;
     for name in ["trusted", "trusted.ca", "foreign", "foreign.ca"] {
         fs::copy(files.0.path().join(name), hosts.path(name)).unwrap();
     }

@@ -177,7 +177,9 @@ impl Archive {
         let (RecoveryTarget::At(time) | RecoveryTarget::ClusterTime(time)) = *wanted else {
             return ArchiveError::TargetNotFound("no timeline contains this revision".into());
         };
-        let (shown, oldest, newest) = (Utc(time), Utc::after(first), Utc(last));
+        let shown = Utc(time);
+        let oldest = Utc::after(first);
+        let newest = Utc(last);
         ArchiveError::TargetNotFound(if time < first {
             format!("'{shown}' is before the oldest restorable time, '{oldest}'")
         } else if time > last {

@@ -70,14 +70,16 @@ impl Archive {
     }
 
     fn overview(&self, timeline: &Timeline) -> Result<TimelineSummary> {
-        let (id, snapshots) = (timeline.id, self.bucket.snapshots(timeline.id)?);
+        let id = timeline.id;
+        let snapshots = self.bucket.snapshots(timeline.id)?;
         let (log, log_bytes) = self.bucket.log(id)?;
         let latest = self
             .bucket
             .end(id)?
             .map_or_else(ClockSample::default, |end| end.clock);
         let clock = WallClock::new(self.bucket.samples(id)?, latest);
-        let (mut spans, mut ends_with_gap) = (Vec::new(), false);
+        let mut spans = Vec::new();
+        let mut ends_with_gap = false;
         for run in runs(log) {
             let span = self.span(id, &run, &snapshots, &clock)?;
             ends_with_gap = span.as_ref().is_none_or(|(_, is_cut)| *is_cut);

@@ -70,7 +70,8 @@ impl<M: RawStateMachine> PastState<M> {
         new: &M,
     ) -> Result<TimelineId> {
         // Check these first, so that no timeline is created for a restore that cannot succeed.
-        let (dir, replica) = (dir.as_ref().to_path_buf(), member.replica());
+        let dir = dir.as_ref().to_path_buf();
+        let replica = member.replica();
         if dir.exists() {
             return Err(RecoverError::Exists { dir }.into());
         }

@@ -65,7 +65,8 @@ fn stop_archives_the_last_write_without_a_quorum() {
 
 #[test]
 fn follower_reports_a_leader_that_archives_elsewhere() {
-    let ((_, archive), (_, other)) = (archive(), archive());
+    let (_, other) = archive();
+    let (_, archive) = archive();
     let [leader, follower] = leader_and_follower();
     let follower = Member::of(follower, &archive, QUICK);
     let start = |archive: &Archive| archive.write(&leader, QUICK).expect("start");

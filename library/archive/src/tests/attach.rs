@@ -19,7 +19,8 @@ struct Hosts {
 
 impl Hosts {
     fn new() -> Self {
-        let (hub, (store, archive)) = (MemoryCluster::new(), archive());
+        let hub = MemoryCluster::new();
+        let (store, archive) = archive();
         Self {
             hub,
             store,
@@ -83,7 +84,8 @@ fn bootstrap_waits_until_the_archive_is_reachable() {
 #[test]
 fn wiped_member_rejoins_peers_that_start_later() {
     for fault in [Fault::None, Fault::Offline] {
-        let (dir, hub) = (tempfile::tempdir().unwrap(), MemoryCluster::new());
+        let dir = tempfile::tempdir().unwrap();
+        let hub = MemoryCluster::new();
         let (store, archive) = archive();
         let start = |id: u64, disk: &str| {
             let builder = Replica::builder(id)
@@ -118,7 +120,8 @@ fn wiped_member_rejoins_peers_that_start_later() {
 
 #[test]
 fn wiped_sole_initial_member_rejoins_the_members_that_joined_it() {
-    let (dir, hub) = (tempfile::tempdir().unwrap(), MemoryCluster::new());
+    let dir = tempfile::tempdir().unwrap();
+    let hub = MemoryCluster::new();
     let (_, archive) = archive();
     let start = |id: u64, disk: &str| {
         let builder = Replica::builder(id)

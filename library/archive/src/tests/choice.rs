@@ -30,7 +30,8 @@ fn choices(archive: &Archive, moment: RecoveryTarget<List>) -> Vec<TimelineId> {
 }
 
 fn restore(archive: &Archive, moment: RecoveryTarget<List>) -> (Member, TempDir) {
-    let (temporary, member) = (TempDir::new().unwrap(), Restoration::new(1, [(1, "")], ""));
+    let temporary = TempDir::new().unwrap();
+    let member = Restoration::new(1, [(1, "")], "");
     let dir = temporary.path().join("data");
     let past = archive.replay(|| Ok(List::default()), moment).unwrap();
     past.restore(&dir, member, &List::default()).unwrap();
@@ -49,7 +50,8 @@ fn end(member: Member, archive: &Archive) {
 fn cluster_restarted_with_empty_disks_is_not_chosen_silently() {
     let (_, archive) = archive();
     let old = Member::alone(&archive);
-    let (before, data) = (old.archive("data"), old.list());
+    let before = old.archive("data");
+    let data = old.list();
     end(old, &archive);
     let after = Member::alone(&archive).archive("almost empty");
 
@@ -127,7 +129,8 @@ fn writer_replaces_lost_record_and_continues_its_timeline() {
     const RECORD: &str = "histories/000001";
     let (_, archive) = archive();
     let member = Member::alone(&archive);
-    let (time, before) = (member.archive("early"), ids(&archive));
+    let time = member.archive("early");
+    let before = ids(&archive);
     archive.bucket.delete([RECORD.into()]).unwrap();
     until("the record", || {
         member.archive("late");

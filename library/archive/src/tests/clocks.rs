@@ -25,7 +25,8 @@ fn time_is_translated_after_wall_clock_jumps_forward() {
     assert!(offset.abs_diff(HOUR) < TIMEOUT, "{offset:?}");
 
     let written = member.write("precious");
-    let (expected, margin) = (member.list(), Duration::from_millis(250));
+    let expected = member.list();
+    let margin = Duration::from_millis(250);
     until("the margin", || {
         written.elapsed().is_ok_and(|elapsed| elapsed > 2 * margin)
     });
@@ -44,7 +45,8 @@ fn skipped_time_requires_a_cluster_time() {
     let (_, mut archive) = archive();
     archive.wall = || SystemTime::now() + HOUR * IS_AHEAD.load(Ordering::SeqCst).into();
     let member = Member::alone(&archive);
-    let (written, expected) = (member.archive("data"), member.list());
+    let written = member.archive("data");
+    let expected = member.list();
     IS_AHEAD.store(true, Ordering::SeqCst);
     await_jumps(&archive, 1);
     member.archive("later");
@@ -80,7 +82,8 @@ fn downtime_before_a_start_in_the_future_is_not_a_candidate() {
     let mut log = Simulated::new(10 * SECOND);
     log.run(MINUTE);
     // The cluster restarts with a clock that is a year ahead, and then with the correct clock.
-    let (stopped, year) = (log.end.until, 365 * DAY);
+    let stopped = log.end.until;
+    let year = 365 * DAY;
     log.skip(year);
     let cluster = log.end.until + SECOND;
     log.end.clock = ClockSample {

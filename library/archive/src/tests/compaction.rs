@@ -22,7 +22,8 @@ fn simulate(segment_interval: u64, duration: u64) -> Simulated {
 #[test]
 fn simulated_day_is_compacted_despite_crashes() {
     let interval = env::var_os("ARCHIVE_FULL_RATE").map_or(MINUTE, |_| SECOND / 2);
-    let (mut day, mut crashes) = (Simulated::new(interval), 0);
+    let mut day = Simulated::new(interval);
+    let mut crashes = 0;
     for hour in 0..24 {
         day.run(HOUR);
         // Each segment needs at least a download and a deletion, so the first attempt crashes.
@@ -33,7 +34,8 @@ fn simulated_day_is_compacted_despite_crashes() {
         day.assert_restores(day.end.until);
         assert_eq!(day.merge().unwrap().first(), None);
     }
-    let (objects, writes) = (day.objects("").len(), day.end.last.0.index - 1);
+    let objects = day.objects("").len();
+    let writes = day.end.last.0.index - 1;
     println!("{writes} writes, {crashes} crashes, {objects} objects");
     assert!(crashes >= 24 && objects < 1_500);
     assert_eq!(day.objects("/log/2").len() as u64, 5 * MINUTE / interval);
@@ -100,7 +102,8 @@ fn concurrent_merges_do_not_disturb_readers() {
 #[test]
 fn paused_writer_cannot_reuse_the_name_of_a_merged_segment() {
     let log = simulate(MINUTE, 15 * MINUTE);
-    let (bucket, name) = (&log.archive.bucket, &log.objects("/log/2")[2]);
+    let bucket = &log.archive.bucket;
+    let name = &log.objects("/log/2")[2];
     let mut forked: Segment = bucket.read(name).unwrap();
     forked.entries[0].payload = "from a copy of the cluster".into();
     log.merge().unwrap();
@@ -201,7 +204,8 @@ fn restarted_archivers_merge_segments() {
         window: SECOND / 10,
         delay: SECOND / 10,
     };
-    let (mut member, mut times) = (Member::alone(&archive), Vec::new());
+    let mut member = Member::alone(&archive);
+    let mut times = Vec::new();
     for round in 1..=4 {
         until("a merge", || {
             times.push(member.archive("write"));
@@ -244,7 +248,8 @@ fn snapshots_of_an_unchanged_state_are_skipped() {
 fn thinning_does_not_break_a_restore_in_progress() {
     let mut log = Simulated::new(HOUR / 2);
     log.run(3 * DAY);
-    let (time, member) = (START + 6 * HOUR, Restoration::new(1, [(1, "")], ""));
+    let time = START + 6 * HOUR;
+    let member = Restoration::new(1, [(1, "")], "");
     let target = RecoveryTarget::At(system_time(time));
     let first = log.archive.replay(|| Ok(Digest(0)), target).unwrap();
     let thin = || {

@@ -124,7 +124,8 @@ fn long_outage_allows_compaction_and_reports_gap() {
     compact_log(&member.replica);
     store.fail(Fault::None);
     member.flush();
-    let (after, all) = (member.archive("after"), member.list());
+    let after = member.archive("after");
+    let all = member.list();
 
     let [one, other] = &spans(&archive)[0][..] else {
         panic!("{:?}", spans(&archive));
@@ -227,10 +228,8 @@ fn corrupt_last_segment_blocks_neither_restores_nor_next_writer() {
         member.flushed()
     };
     drop(archiver);
-    let (last, whole) = (
-        segments(&archive).remove(segments(&archive).len() - 1),
-        store.clone(),
-    );
+    let last = segments(&archive).remove(segments(&archive).len() - 1);
+    let whole = store.clone();
     let damage = async move { whole.put(&last.into(), "garbage".into()).await };
     archive
         .bucket

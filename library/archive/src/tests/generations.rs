@@ -24,7 +24,8 @@ struct Host {
 impl Host {
     /// Restores the newest state, if there is one, and applies `fault` before the start.
     fn start(store: &FaultyStore, settings: Settings, fault: Fault) -> Self {
-        let (store, dir) = (store.route(), tempfile::tempdir().unwrap());
+        let store = store.route();
+        let dir = tempfile::tempdir().unwrap();
         let archive = Archive::in_store(store.clone()).unwrap();
         let data_dir = dir.path().join("data");
         let mut timelines = archive.bucket.timelines().unwrap().into_iter();

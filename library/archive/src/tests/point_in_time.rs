@@ -10,7 +10,8 @@ use crate::time::cluster_time;
 
 #[test]
 fn every_time_and_revision_is_restored_across_leaders_and_snapshots() {
-    let ((_, archive), hub) = (archive(), MemoryCluster::new());
+    let (_, archive) = archive();
+    let hub = MemoryCluster::new();
     let settings = Settings {
         snapshot_interval: Duration::from_millis(100),
         ..QUICK
@@ -80,7 +81,8 @@ fn target_outside_archive_is_rejected() {
     };
     assert!(rejection(RecoveryTarget::Newest).starts_with("nothing is archived"));
     let member = Member::alone(&archive);
-    let (now, hour) = (member.archive("one"), Duration::from_secs(3_600));
+    let now = member.archive("one");
+    let hour = Duration::from_secs(3_600);
     assert!(
         rejection(RecoveryTarget::At(now - hour)).contains("is before the oldest restorable time")
     );
@@ -220,7 +222,8 @@ fn last_revision_before_a_gap_names_a_usable_time() {
     let (_, archive) = archive();
     let member = Member::alone(&archive);
     member.archive("one");
-    let (expected, count) = (member.list(), segments(&archive).len());
+    let expected = member.list();
+    let count = segments(&archive).len();
     member.archive(SETTING);
     member.archive("two");
     member.stop();

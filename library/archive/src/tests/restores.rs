@@ -80,7 +80,8 @@ fn corrupt_snapshot_falls_back_to_an_older_one() {
 fn read_only_restore_gives_equal_states_the_same_cluster() {
     let (store, archive) = archive();
     let old = Member::alone(&archive);
-    let (early, late) = (old.archive("early"), old.archive("late"));
+    let early = old.archive("early");
+    let late = old.archive("late");
     let branch = |id: u64, time| {
         let archive = archive.clone().read_only();
         archive
@@ -114,7 +115,8 @@ fn dry_run_detects_a_conflict_and_changes_nothing() {
         let past = archive.replay(|| Ok(List::default()), RecoveryTarget::Newest)?;
         past.branch(Restoration::new(id, [(1, "1"), (2, "2")], ""), 0, 0)
     };
-    let (dry, before) = (archive.clone().dry_run(), objects(&archive));
+    let dry = archive.clone().dry_run();
+    let before = objects(&archive);
     branch(&dry, 1).expect("dry run");
     assert_eq!(objects(&archive), before);
     branch(&archive, 1).expect("restore");

@@ -158,10 +158,8 @@ fn pruning_keeps_the_last_clock_sample_before_the_oldest_segment() {
     let (_, archive) = archive();
     let Member { replica, archiver } = start(&archive, QUICK);
     drop(archiver);
-    let (timeline, now) = (
-        archive.contents().unwrap().0[0].id,
-        crate::time::cluster_time(&replica),
-    );
+    let timeline = archive.contents().unwrap().0[0].id;
+    let now = crate::time::cluster_time(&replica);
     let samples = [now - 2, now - 1, now * 2].map(crate::clock::ClockSample::in_sync);
     let put = |at: usize| {
         archive

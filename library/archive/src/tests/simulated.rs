@@ -72,7 +72,8 @@ pub struct Simulated {
 impl Simulated {
     /// Creates a timeline that has a snapshot at [`START`].
     pub fn new(segment_interval: u64) -> Self {
-        let ((store, archive), timeline) = (archive(), Timeline::after(&[]).unwrap());
+        let (store, archive) = archive();
+        let timeline = Timeline::after(&[]).unwrap();
         archive.bucket.create(&timeline.path(), &timeline).unwrap();
         let end = ChainEnd {
             name: SegmentName::BEGIN,
@@ -86,7 +87,8 @@ impl Simulated {
             clock: ClockSample::in_sync(START),
             timeline,
         };
-        let (id, states) = (end.timeline.id, vec![(START, 0)]);
+        let id = end.timeline.id;
+        let states = vec![(START, 0)];
         let simulated = Self {
             store,
             archive,
@@ -162,7 +164,9 @@ impl Simulated {
     }
 
     fn snapshot(&self) {
-        let (bucket, time, first) = (&self.archive.bucket, self.end.until, self.end.next());
+        let bucket = &self.archive.bucket;
+        let time = self.end.until;
+        let first = self.end.next();
         let state = self.state_at(time);
         let replica = alone()
             .disk(MemoryDisk::new())

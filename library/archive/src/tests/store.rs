@@ -102,7 +102,8 @@ fn spend(budget: &Mutex<Option<u64>>) -> Result<()> {
 }
 
 fn generic(kind: io::ErrorKind) -> Error {
-    let (store, source) = ("test", io::Error::from(kind).into());
+    let store = "test";
+    let source = io::Error::from(kind).into();
     Error::Generic { store, source }
 }
 

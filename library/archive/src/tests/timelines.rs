@@ -28,19 +28,15 @@ fn newest_of(archive: &Archive, timeline: TimelineId) -> List {
 
 #[test]
 fn two_restores_of_same_time_get_separate_timelines() {
-    let ((_, archive), dir) = (
-        archive(),
-        tempfile::tempdir().expect("temp dir should be writable"),
-    );
+    let (_, archive) = archive();
+    let dir = tempfile::tempdir().expect("temp dir should be writable");
     let old = Member::alone(&archive);
     let good = old.archive("good");
     old.archive("a mistake");
     let mut clusters = vec![old];
     for name in ["one", "other"] {
-        let (dir, past) = (
-            dir.path().join(name),
-            archive.replay(|| Ok(List::default()), RecoveryTarget::At(good)),
-        );
+        let dir = dir.path().join(name);
+        let past = archive.replay(|| Ok(List::default()), RecoveryTarget::At(good));
         let restored = past.expect("replay should succeed").restore(
             &dir,
             Restoration::new(1, [(1, "")], ""),
@@ -73,10 +69,8 @@ fn two_restores_of_same_time_get_separate_timelines() {
 
 #[test]
 fn other_members_restore_from_first_members_timeline() {
-    let ((_, archive), dir) = (
-        archive(),
-        tempfile::tempdir().expect("temp dir should be writable"),
-    );
+    let (_, archive) = archive();
+    let dir = tempfile::tempdir().expect("temp dir should be writable");
     let old = Member::alone(&archive);
     let good = old.archive("good");
     old.archive("a mistake");
@@ -139,12 +133,14 @@ fn concurrently_created_timelines_get_increasing_revisions() {
 
 #[test]
 fn second_restore_with_the_same_cluster_id_gets_new_timeline() {
-    let ((_, source), (_, archive)) = (archive(), archive());
+    let (_, source) = archive();
+    let (_, archive) = archive();
     Member::alone(&source).stop();
     let dir = tempfile::tempdir().expect("temp dir should be writable");
     // A restore from a read-only archive derives the cluster id from the state.
     let [old, new] = ["old", "new"].map(|name| {
-        let (source, dir) = (source.clone().read_only(), dir.path().join(name));
+        let source = source.clone().read_only();
+        let dir = dir.path().join(name);
         let past = source.replay(|| Ok(List::default()), RecoveryTarget::Newest);
         let member = Restoration::new(1, [(1, "")], "");
         let restored = past.and_then(|past| past.restore(&dir, member, &List::default()));
@@ -153,11 +149,9 @@ fn second_restore_with_the_same_cluster_id_gets_new_timeline() {
     });
     let old = Member::start(old, &archive, QUICK).flushed();
     old.archive("old");
-    let (list, cluster, last) = (
-        old.list(),
-        old.replica.status().cluster_id,
-        old.replica.status().last_index,
-    );
+    let list = old.list();
+    let cluster = old.replica.status().cluster_id;
+    let last = old.replica.status().last_index;
     old.stop();
     // The new cluster's log is compacted, so comparing log entries cannot reveal that it is a
     // different cluster.
@@ -178,10 +172,8 @@ fn second_restore_with_the_same_cluster_id_gets_new_timeline() {
 
 #[test]
 fn concurrent_copies_of_cluster_get_separate_timelines() {
-    let ((store, archive), dir) = (
-        archive(),
-        tempfile::tempdir().expect("temp dir should be writable"),
-    );
+    let (store, archive) = archive();
+    let dir = tempfile::tempdir().expect("temp dir should be writable");
     let dirs = ["one", "other"].map(|name| dir.path().join(name));
     let start = |dir: &Path| Member::start(alone().data_dir(dir), &archive, QUICK);
     let original = start(&dirs[0]).flushed();
@@ -219,7 +211,8 @@ fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("directory should be created");
     for entry in fs::read_dir(from).expect("directory should exist") {
         let name = entry.expect("directory should be readable").file_name();
-        let (from, to) = (from.join(&name), to.join(&name));
+        let from = from.join(&name);
+        let to = to.join(&name);
         if from.is_dir() {
             copy_dir(&from, &to);
         } else {

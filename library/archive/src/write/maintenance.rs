@@ -40,7 +40,8 @@ impl Maintenance {
                 return Ok(findings);
             }
         }
-        let (end, progress) = (end.clone(), job.progress.clone());
+        let end = end.clone();
+        let progress = job.progress.clone();
         let task = Task::start("archive-merge", &job.bucket, move |bucket| {
             run(&bucket, &end, &progress)
         })?;
@@ -50,7 +51,8 @@ impl Maintenance {
 }
 
 fn run(bucket: &Bucket, end: &ChainEnd, progress: &Progress) -> Option<Findings> {
-    let (timeline, mut findings) = (end.timeline.id, Findings::default());
+    let timeline = end.timeline.id;
+    let mut findings = Findings::default();
     match merge(bucket, timeline, end.name, &mut findings) {
         Ok(()) => progress.finished(Work::Merging, None),
         Err(ArchiveError::Interrupted(_)) => {}

@@ -56,7 +56,8 @@ struct Merger<'a> {
 impl Merger<'_> {
     fn merge_window(&mut self, objects: &[LogObject]) -> Result<()> {
         let mut fetcher = Fetcher::new(self.bucket, self.timeline, objects.to_vec());
-        let (mut batch, mut bytes) = (Vec::<Segment>::new(), 0);
+        let mut batch = Vec::<Segment>::new();
+        let mut bytes = 0;
         while let Some((object, segment)) = fetcher.next()? {
             let Some(segment) = self.findings.segment(object, segment)? else {
                 continue;

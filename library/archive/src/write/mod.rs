@@ -92,7 +92,8 @@ impl Archive {
         settings: Settings,
         revision: fn(&M) -> u64,
     ) -> Result<Archiver<M>> {
-        let (replica, progress) = (replica.clone(), Progress::new(settings.max_lag));
+        let replica = replica.clone();
+        let progress = Progress::new(settings.max_lag);
         let stopping = CancellationToken::new();
         let mut job = Job {
             bucket: self.bucket.clone(),
@@ -135,7 +136,8 @@ impl<M: RawStateMachine> Archiver<M> {
     /// Waits until all writes that have been acknowledged so far can be restored. Returns `false`
     /// if `timeout` expires or this replica is not the leader.
     pub fn flush(&self, timeout: Duration) -> bool {
-        let (now, started_at) = (cluster_time(&self.replica), Instant::now());
+        let now = cluster_time(&self.replica);
+        let started_at = Instant::now();
         let applied = self.replica.status().applied;
         self.progress.want(now);
         while !self.progress.has(now, applied) {
@@ -156,7 +158,8 @@ impl<M: RawStateMachine> Archiver<M> {
         if self.stopping.is_cancelled() {
             return;
         }
-        let (led, applied) = (leads(&self.replica), self.replica.status().applied);
+        let led = leads(&self.replica);
+        let applied = self.replica.status().applied;
         self.flush(FLUSH_TIMEOUT);
         self.stopping.cancel();
         self.task.wake();

@@ -42,7 +42,8 @@ pub(super) struct Monitor<M: RawStateMachine> {
 
 impl<M: RawStateMachine> Monitor<M> {
     pub fn start(job: &Job<M>) -> io::Result<Task<()>> {
-        let (replica, progress) = (job.replica.clone(), job.progress.clone());
+        let replica = job.replica.clone();
+        let progress = job.progress.clone();
         let interval = job
             .lag_multiple(LAG_TOLERANCE)
             .max(Duration::from_millis(50));
@@ -61,9 +62,11 @@ impl<M: RawStateMachine> Monitor<M> {
     }
 
     fn run(mut self) {
-        let (mut warned, mut first_missed) = (None::<Instant>, None);
+        let mut warned = None::<Instant>;
+        let mut first_missed = None;
         loop {
-            let (applied, time) = (self.replica.status().applied, cluster_time(&self.replica));
+            let applied = self.replica.status().applied;
+            let time = cluster_time(&self.replica);
             if !self.sleep() {
                 return;
             }
@@ -82,7 +85,8 @@ impl<M: RawStateMachine> Monitor<M> {
             let since = until.filter(|nanos| *nanos > 0);
             let since = since.unwrap_or(*first_missed.get_or_insert(time));
             if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-                let (url, since) = (&self.bucket.url, Utc(system_time(since)));
+                let url = &self.bucket.url;
+                let since = Utc(system_time(since));
                 tracing::warn!("the archive {url} may be missing writes since {since}: {reason}");
                 warned = Some(Instant::now());
             }
@@ -141,7 +145,8 @@ impl<M: RawStateMachine> Monitor<M> {
             && end.last.0.index < index
             && self.bucket.find(&end.next().path(*timeline))?.is_some()
         {
-            let (dir, next) = (end.next().dir(*timeline), end.next().path(*timeline));
+            let dir = end.next().dir(*timeline);
+            let next = end.next().path(*timeline);
             let later = parsed(&self.bucket.list_after(&dir, &next)?, SegmentName::parse);
             let newest = later.into_iter().fold(end.next(), SegmentName::max);
             *end = self.bucket.end_of(*timeline, newest)?;
@@ -152,10 +157,8 @@ impl<M: RawStateMachine> Monitor<M> {
     /// Finds the timeline that this cluster wrote most recently. The search compares data directory
     /// ids as well as the cluster id, because an earlier cluster may have had the same cluster id.
     fn search(&mut self) -> Result<()> {
-        let (members, cluster) = (
-            self.replica.status().members,
-            self.replica.status().cluster_id,
-        );
+        let members = self.replica.status().members;
+        let cluster = self.replica.status().cluster_id;
         let is_related = |end: &ChainEnd| {
             let mut directories = members.iter().filter_map(|member| member.directory_id);
             directories.any(|id| end.directories.contains(&id))

@@ -54,7 +54,8 @@ impl<M: RawStateMachine> Job<M> {
     /// compete for the same first segment.
     fn inherit(&self, timeline: &Timeline, begin: LogId) -> Result<ChainEnd> {
         self.barrier()?;
-        let (opened, clock) = (timeline.opened, ClockSample::in_sync(timeline.opened));
+        let opened = timeline.opened;
+        let clock = ClockSample::in_sync(timeline.opened);
         let end = self.end(timeline, SegmentName::BEGIN, 1, opened, (begin, 0), clock)?;
         if self.bucket.snapshots(timeline.id)?.is_empty() {
             // The restore has written the first entry, and the first leader the second one.

@@ -138,7 +138,8 @@ impl Snapshots {
         let Some(newest) = self.newest.filter(|name| !name.is_inherited).filter(is_due) else {
             return Ok(());
         };
-        let (timeline, retention) = (timeline.clone(), duration_nanos(job.settings.retention));
+        let timeline = timeline.clone();
+        let retention = duration_nanos(job.settings.retention);
         let progress = job.progress.clone();
         let prune = move |bucket| match prune(&bucket, &timeline, newest, retention) {
             Ok(()) => {
@@ -171,7 +172,8 @@ impl<M: RawStateMachine> Job<M> {
         let snapshot = exported
             .map_err(io::Error::other)?
             .map_err(io::Error::other)?;
-        let (position, started_at) = (snapshot.position, cluster_time(&self.replica));
+        let position = snapshot.position;
+        let started_at = cluster_time(&self.replica);
         let upload = move |bucket| {
             let parts = Parts::new(bucket, timeline, started_at).upload(snapshot)?;
             Ok(Manifest {

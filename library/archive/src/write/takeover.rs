@@ -25,7 +25,8 @@ enum LogMatch {
 impl<M: RawStateMachine> Job<M> {
     /// Returns the timeline to continue, and its end if it has one.
     pub(super) fn find_timeline(&self) -> Result<(Timeline, Option<ChainEnd>)> {
-        let (timelines, cluster) = (self.bucket.timelines()?, self.replica.status().cluster_id);
+        let timelines = self.bucket.timelines()?;
+        let cluster = self.replica.status().cluster_id;
         let mut perhaps = None;
         for timeline in timelines
             .iter()
@@ -53,7 +54,8 @@ impl<M: RawStateMachine> Job<M> {
     /// Returns the newest timeline whose last entry matches an entry that this replica has applied.
     /// This requires no quorum.
     pub(super) fn find_continuable(&self) -> Result<Option<(Timeline, ChainEnd)>> {
-        let (timelines, cluster) = (self.bucket.timelines()?, self.replica.status().cluster_id);
+        let timelines = self.bucket.timelines()?;
+        let cluster = self.replica.status().cluster_id;
         for timeline in timelines
             .into_iter()
             .rev()

@@ -93,7 +93,9 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
 
     /// Performs all work that is due. Returns whether the chain has caught up.
     pub fn step(&mut self) -> Result<bool> {
-        let (job, now, started_at) = (self.job, cluster_time(&self.job.replica), Instant::now());
+        let job = self.job;
+        let now = cluster_time(&job.replica);
+        let started_at = Instant::now();
         self.record_clock()?;
         self.snapshots.prune(job, &self.timeline)?;
         if let Some(findings) = self.maintenance.advance(job, &self.end)? {

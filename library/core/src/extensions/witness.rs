@@ -106,7 +106,8 @@ pub(crate) fn check_successor(
         let is_ready = |id: &&MemberId| has_caught_up(common, peers, **id, discarded.max(index));
         full.iter().filter(is_ready).count()
     };
-    let (before, after) = (full(common.membership()), full(next));
+    let before = full(common.membership());
+    let after = full(next);
     let needed = after.len().min(count_ready(&before, 0)).clamp(1, 2);
     if after.len() < next.voting_ids().count() && count_ready(&after, index) < needed {
         return Err(ChangeError::NoEligibleLeader);

@@ -48,7 +48,8 @@ impl Raft {
     /// Figure 2, AppendEntries RPC, steps 2 to 5: handles a request from the current term.
     pub(crate) fn handle_append_entries(&mut self, from: MemberId, request: AppendEntries) {
         self.follow_leader(from, request.stamp);
-        let (common, follower) = (&mut self.common, &mut self.follower);
+        let common = &mut self.common;
+        let follower = &mut self.follower;
         if !is_well_formed(&request, common.current_term) {
             return;
         }
@@ -107,7 +108,8 @@ impl Raft {
     /// Figure 2, Followers, rule 1: sends the pending reply, if any. It acknowledges only entries
     /// that are both verified and durable, and is not sent until the term is durable.
     pub(crate) fn acknowledge(&mut self) {
-        let (common, follower) = (&mut self.common, &mut self.follower);
+        let common = &mut self.common;
+        let follower = &mut self.follower;
         let Some(leader) = common.leader else { return };
         let matched = common.log.durable().min(follower.verified);
         let is_about_log = follower.is_reply_due || matched > follower.acknowledged;
@@ -137,7 +139,8 @@ impl Raft {
     /// the acknowledgment is equivalent to an earlier reply that the network delayed. Therefore, if
     /// the acknowledgment causes the entries to be committed, every later leader has them.
     pub(crate) fn prepare_acknowledgement(&mut self) {
-        let (common, follower) = (&mut self.common, &mut self.follower);
+        let common = &mut self.common;
+        let follower = &mut self.follower;
         let Some(leader) = common.leader else { return };
         let written = common.log.last().index.min(follower.verified);
         if common.out.write.is_some() && written > follower.acknowledged {
@@ -156,7 +159,8 @@ impl FollowerState {
     ///
     /// Returns the index up to which the log matches the leader's.
     fn merge_entries(&mut self, common: &mut Common, prev: u64, entries: Arc<[Entry]>) -> u64 {
-        let (commit_index, log) = (common.commit_index, &mut common.log);
+        let commit_index = common.commit_index;
+        let log = &mut common.log;
         let is_known =
             |entry: &&Entry| entry.position.index <= commit_index || log.contains(entry.position);
         let known = entries.iter().take_while(is_known).count();

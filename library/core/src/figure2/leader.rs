@@ -172,7 +172,8 @@ impl Leader {
     /// `may_send` allows one request at a time until the logs match, and then a limited number of
     /// requests in flight (thesis §10.2.2).
     pub(crate) fn replicate(&mut self, common: &mut Common) {
-        let (last, max_bytes) = (common.log.last().index, common.config.max_message_bytes);
+        let last = common.log.last().index;
+        let max_bytes = common.config.max_message_bytes;
         for (&to, peer) in &mut self.peers {
             while last >= peer.next_index && peer.may_send(common) {
                 match common.log.cached(peer.next_index, max_bytes) {

@@ -141,7 +141,8 @@ impl Raft {
     /// Compares the term of a request or reply with the current term (Raft §5.1), and passes the
     /// message to its handler if it belongs to the current term.
     pub(crate) fn handle_message(&mut self, message: Message) {
-        let (from, term) = (message.from, message.term);
+        let from = message.from;
+        let term = message.term;
         match message.body {
             // A vote request has its own term checks, because it may have to be ignored.
             Body::RequestVote(request) => self.handle_request_vote(from, term, request),
@@ -204,7 +205,8 @@ impl Common {
         let log = Log::new(restored);
         // The paper restarts `commit_index` and `last_applied` at zero. A snapshot and the stored
         // commit index let them start later.
-        let (snapshot, last) = (log.base().index, log.last().index);
+        let snapshot = log.base().index;
+        let last = log.last().index;
         Self {
             current_term: hard_state.term,
             voted_for: hard_state.vote,
@@ -328,7 +330,8 @@ impl Common {
     /// A replica counts as a voter until its removal is committed, because it may be the only one
     /// that has that entry (thesis §4.2.2).
     pub(crate) fn is_eligible_to_lead(&self) -> bool {
-        let (id, committed) = (self.config.id, self.log.membership_at(self.commit_index));
+        let id = self.config.id;
+        let committed = self.log.membership_at(self.commit_index);
         let votes = self.membership().votes(id) || committed.votes(id);
         votes && !self.config.witness && self.health.fault().is_none()
     }

@@ -13,7 +13,8 @@ fn chunks_of(lengths: &[u64]) -> Chunks {
         checksum: 0,
         payload: Bytes::new(),
     };
-    let (mut chunks, mut next) = (Chunks::default(), 1);
+    let mut chunks = Chunks::default();
+    let mut next = 1;
     for length in lengths {
         chunks.push_chunk((next..next + length).map(entry).collect());
         next += length;

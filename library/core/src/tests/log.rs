@@ -144,7 +144,8 @@ impl Pair {
     }
 
     fn act(&mut self) {
-        let (base, last) = (self.model.base, self.model.last());
+        let base = self.model.base;
+        let last = self.model.last();
         match self.random.below(10) {
             0..3 => {
                 let term = last.term.max(1) + self.random.below(8) / 7;
@@ -185,14 +186,16 @@ impl Pair {
                 self.model.flushed(number);
             }
             _ => {
-                let (bytes, settled) = (self.random.below(400), self.random.below(last.index + 1));
+                let bytes = self.random.below(400);
+                let settled = self.random.below(last.index + 1);
                 self.log.shrink_cache(bytes as usize, settled);
             }
         }
     }
 
     fn compare(&mut self) {
-        let (base, last) = (self.model.base, self.model.last());
+        let base = self.model.base;
+        let last = self.model.last();
         assert_eq!(self.log.base(), base);
         assert_eq!(self.log.last(), last);
         assert_eq!(self.log.durable(), self.model.durable(), "durable");
@@ -216,7 +219,8 @@ impl Pair {
             self.log.cached_from() <= self.log.durable() + 1,
             "entries that are not durable must be cached"
         );
-        let (first, last) = (self.between(begin, end + 1), self.between(begin, end + 1));
+        let first = self.between(begin, end + 1);
+        let last = self.between(begin, end + 1);
         let max_bytes = self.random.below(300) as usize;
         let cached = self.log.cached(first, max_bytes);
         assert_eq!(cached.is_some(), first >= self.log.cached_from());
@@ -346,7 +350,8 @@ fn latest_timestamp_survives_eviction() {
 #[test]
 fn snapshot_metadata_keeps_recent_terms_across_compactions() {
     let terms: Vec<u64> = (0..60).map(|place| 1 + place / 2).collect();
-    let (mut log, mut applied) = (with(&terms), SnapshotMeta::default());
+    let mut log = with(&terms);
+    let mut applied = SnapshotMeta::default();
     for index in 1..=60 {
         applied.advance_to(log.position_at(index));
         assert_eq!(log.base_at(index), applied);

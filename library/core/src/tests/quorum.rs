@@ -91,7 +91,8 @@ fn quorum_ignores_learners() {
 
 #[test]
 fn replacement_counts_only_among_the_new_voters() {
-    let (old, new) = (MemberId::new(3, 103), MemberId::new(3, 777));
+    let old = MemberId::new(3, 103);
+    let new = MemberId::new(3, 777);
     for is_promoted in [false, true] {
         let mut membership = simple(3);
         membership.members[2].directory_id = Some(old.directory_id);

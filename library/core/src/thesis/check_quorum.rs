@@ -12,7 +12,8 @@ impl Raft {
         let ServerState::Leader(leader) = &mut self.state else {
             return;
         };
-        let (common, peers) = (&mut self.common, &leader.peers);
+        let common = &mut self.common;
+        let peers = &leader.peers;
         let now = common.now.monotonic;
         common.last_contact =
             reached_by_quorum(common, peers, now, |peer| peer.link.confirmed_at());

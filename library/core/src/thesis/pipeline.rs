@@ -94,7 +94,8 @@ impl Pipeline {
 impl Progress {
     /// Returns whether flow control allows sending more entries.
     pub(crate) fn may_send(&self, common: &Common) -> bool {
-        let (config, in_flight) = (&common.config, &self.pipeline.in_flight);
+        let config = &common.config;
+        let in_flight = &self.pipeline.in_flight;
         match self.pipeline.mode {
             _ if self.is_fetching() => false,
             Mode::Probe => true,
@@ -196,7 +197,8 @@ impl Progress {
     /// has the current commit index. The next heartbeat is then scheduled earlier, so that the
     /// follower goes no longer than one interval without a message.
     pub(crate) fn postpone_heartbeat(&self, common: &mut Common) -> bool {
-        let (now, interval) = (common.now.monotonic, common.config.timing.heartbeat_nanos());
+        let now = common.now.monotonic;
+        let interval = common.config.timing.heartbeat_nanos();
         let is_current = self.commit_notice.is_current(common);
         let advanced_at = self.link.advanced_at();
         let recent = advanced_at.filter(|sent| now < sent + interval / 2 && is_current);

@@ -117,7 +117,8 @@ impl Raft {
     /// log.
     pub(crate) fn may_campaign(&self) -> bool {
         let common = &self.common;
-        let (now, timeout) = (common.now.monotonic, common.config.timing.election_nanos());
+        let now = common.now.monotonic;
+        let timeout = common.config.timing.election_nanos();
         !self.is_removed && !common.disk.is_stalled(now, timeout)
     }
 

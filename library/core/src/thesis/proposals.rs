@@ -48,7 +48,8 @@ struct Prefix {
 
 impl Proposals {
     pub(crate) fn new(common: &Common) -> Self {
-        let (first, last) = (common.commit_index + 1, common.log.last().index);
+        let first = common.commit_index + 1;
+        let last = common.log.last().index;
         Self {
             prefixes: BTreeMap::new(),
             uncommitted_bytes: common.log.cached_bytes(first, last),

@@ -32,7 +32,8 @@ impl Raft {
         if self.common.log.contains(base.position) {
             // A delayed message has already delivered the entries that the snapshot covers. Keep
             // these entries, because this replica may be part of the majority that committed them.
-            let (follower, index) = (&mut self.follower, base.position.index);
+            let follower = &mut self.follower;
+            let index = base.position.index;
             follower.verify(index);
             follower.update_commit_index(&mut self.common, index);
             follower.schedule_reply();
@@ -69,7 +70,8 @@ impl Raft {
     ///
     /// The state machine then loads the snapshot; see [`Outputs::install`](crate::Outputs).
     fn install_snapshot(&mut self, base: SnapshotMeta) {
-        let (common, index) = (&mut self.common, base.position.index);
+        let common = &mut self.common;
+        let index = base.position.index;
         common.commit_index = index;
         // The leader has all committed entries, so the logs match up to the snapshot index.
         // `acknowledge` sends the reply once the snapshot metadata is synced.

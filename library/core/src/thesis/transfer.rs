@@ -79,7 +79,8 @@ impl Leader {
         to: Option<ReplicaId>,
         reason: TransferReason,
     ) {
-        let (members, last_target) = (common.membership(), self.transfer.last_target);
+        let members = common.membership();
+        let last_target = self.transfer.last_target;
         let is_possible =
             |id: MemberId| members.may_lead(id) && to.is_none_or(|to| to == id.replica);
         let rank = |id: MemberId, peer: &Progress| {

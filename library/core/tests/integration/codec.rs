@@ -663,7 +663,8 @@ fn deeply_nested_unknown_field_does_not_overflow_the_stack() {
 
 #[test]
 fn overflowing_duration_is_rejected() {
-    let (valid, overflowing) = ((1u64, 0u32), (u64::MAX, u32::MAX));
+    let valid = (1u64, 0u32);
+    let overflowing = (u64::MAX, u32::MAX);
     assert!(Timing::from_bytes((valid, valid).to_bytes()).is_ok());
     assert!(Timing::from_bytes((overflowing, valid).to_bytes()).is_err());
     assert!(Timing::from_bytes((valid, overflowing).to_bytes()).is_err());

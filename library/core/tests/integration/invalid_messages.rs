@@ -230,7 +230,8 @@ fn acknowledgment_beyond_the_log_is_ignored() {
         number: 1,
         proposal: Proposal::command(0, Bytes::from_static(b"x")),
     });
-    let (term, last) = (replica.raft.term(), replica.raft.last().index);
+    let term = replica.raft.term();
+    let last = replica.raft.last().index;
     for index in [last + 1, last + 1_000_000, u64::MAX] {
         let reply = AppendEntriesReply {
             stamp: Stamp {
@@ -291,7 +292,8 @@ fn invalid_membership_is_not_appended() {
         heartbeat: never,
         election: never,
     };
-    let (version, timing) = (u64::MAX, Some(timing));
+    let version = u64::MAX;
+    let timing = Some(timing);
     for impossible in [
         Membership {
             version,

@@ -168,7 +168,8 @@ fn diverged_logs_converge_in_one_round_per_term() {
     for count in [1, 7, 50, 200] {
         let length = 10_000 / count;
         // Both logs have 10,000 entries, and no term in common.
-        let (leader, follower) = (runs(2, count, length), runs(1, count, length));
+        let leader = runs(2, count, length);
+        let follower = runs(1, count, length);
         let rounds = rounds_to_converge(&leader, &follower);
         assert!(
             rounds as u64 <= count + 2,
@@ -183,7 +184,8 @@ fn one_probe_finds_the_match_in_shorter_or_longer_log() {
     // One round each for the probe, the first entries and the remaining entries.
     assert_eq!(rounds_to_converge(&long, &[]), 3);
     // One round for the probe and one for the entries that overwrite the end of the log.
-    let (leader, follower) = ([vec![1; 5000], vec![3]], [vec![1; 5000], vec![2; 5000]]);
+    let leader = [vec![1; 5000], vec![3]];
+    let follower = [vec![1; 5000], vec![2; 5000]];
     let rounds = rounds_to_converge(&leader.concat(), &follower.concat());
     assert_eq!(rounds, 2);
 }
@@ -191,7 +193,8 @@ fn one_probe_finds_the_match_in_shorter_or_longer_log() {
 /// A stale rejection never lowers the match index, and the logs still converge.
 #[test]
 fn stale_rejection_never_lowers_match_index() {
-    let (leader, follower) = (runs(2, 9, 3), runs(1, 9, 3));
+    let leader = runs(2, 9, 3);
+    let follower = runs(1, 9, 3);
     // Each message has one entry, so many messages are in flight when the rejections arrive.
     let config = Config {
         max_message_bytes: 1,
@@ -201,7 +204,8 @@ fn stale_rejection_never_lowers_match_index() {
     let now = at(first.deadline().unwrap());
     let mut second = replica(2, &follower, now);
     let mut under_way = elect(&mut first, now);
-    let (mut rejections, mut matched) = (Vec::new(), 0);
+    let mut rejections = Vec::new();
+    let mut matched = 0;
     while !under_way.is_empty() {
         let message = under_way.remove(0);
         if message.to == member_id(3) {
@@ -282,7 +286,8 @@ fn invalid_timeouts_are_rejected() {
 
 #[test]
 fn promise_after_startup_lasts_at_most_an_hour() {
-    let (longest, drift) = (Duration::MAX, Duration::ZERO);
+    let longest = Duration::MAX;
+    let drift = Duration::ZERO;
     let leases = Some(Leases { longest, drift });
     let mut raft = replica_of(
         Config {
@@ -316,7 +321,8 @@ fn busy_leader(shift: u64) -> Raft {
     // The first heartbeat is due immediately.
     raft.step(now, Input::Wake);
     let payload = Bytes::from_static(b"x");
-    let (number, proposal) = (1, Proposal::command(7, payload));
+    let number = 1;
+    let proposal = Proposal::command(7, payload);
     raft.step(now, Input::Propose { number, proposal });
     raft.step(now, Input::TransferLeadership(None));
     raft.step(now, Input::Read(2));
@@ -382,7 +388,8 @@ fn fingerprints_differ_for_states_that_behave_differently() {
 #[test]
 fn early_wake_has_no_effect() {
     let mut raft = busy_leader(1000);
-    let (before, deadline) = (fingerprint(&raft), raft.deadline().unwrap());
+    let before = fingerprint(&raft);
+    let deadline = raft.deadline().unwrap();
     let now = busy_leader(1000).deadline().unwrap() - 1;
     for _ in 0..3 {
         raft.step(at(1000), Input::Wake);
@@ -479,7 +486,8 @@ fn election_timeouts_differ_by_replica_process_and_round() {
 #[test]
 fn election_timeout_doubles_without_a_leader() {
     let mut raft = replica(1, &[1], at(0));
-    let (mut now, timeout) = (at(0), Timing::default().election.as_nanos() as u64);
+    let mut now = at(0);
+    let timeout = Timing::default().election.as_nanos() as u64;
     for (term, times) in [(2, 1), (3, 2), (4, 4), (5, 4), (6, 4)] {
         now.monotonic += 1;
         let vote = RequestVote {

@@ -85,7 +85,8 @@ fn failed_fetch_is_not_retried_immediately() {
         .fetch
         .pop()
         .expect("leader should fetch the follower's missing entries");
-    let (to, entries) = (fetch.to, Vec::new());
+    let to = fetch.to;
+    let entries = Vec::new();
     raft.step(now, Input::Fetched(to, entries));
     assert!(raft.outputs(now).fetch.is_empty());
 }

@@ -77,7 +77,8 @@ impl Recorder {
     /// Panics if a thread cannot be created.
     pub fn attach<M: RawStateMachine>(&self, builder: Builder<M>) -> Builder<M> {
         let (waker, wakeups) = sync_channel(1);
-        let (shared, status) = (Arc::clone(&self.0), builder.status_reader());
+        let shared = Arc::clone(&self.0);
+        let status = builder.status_reader();
         thread::spawn(move || {
             shared.sample_until_stopped(status, &wakeups);
             shared.reports.close();
@@ -130,7 +131,8 @@ impl Shared {
 
     /// `wakeups` disconnects when the builder or the replica drops its observer.
     fn sample_until_stopped(&self, status: impl Fn() -> Option<Status>, wakeups: &Receiver<()>) {
-        let (run, mut throughput) = (now_micros(), Throughput::default());
+        let run = now_micros();
+        let mut throughput = Throughput::default();
         while wakeups.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected) {
             let Queued {
                 events,

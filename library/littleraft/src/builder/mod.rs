@@ -416,7 +416,9 @@ impl<M: RawStateMachine> Builder<M> {
 
     /// Fills in derived settings, and returns an error if the settings are invalid.
     fn check(&mut self) -> Result<(), StartError> {
-        let (id, rules, bootstraps) = (self.id, self.rules(), self.mode == Mode::Bootstrap);
+        let id = self.id;
+        let rules = self.rules();
+        let bootstraps = self.mode == Mode::Bootstrap;
         if !bootstraps && !self.members.iter().any(|member| member.id == id) {
             let text = format!("replica {id} has no address; set its host:port with `address`");
             let address = self.address.clone().ok_or(StartError::Config(text))?;

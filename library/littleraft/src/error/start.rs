@@ -105,7 +105,8 @@ pub enum StartError {
 impl StartError {
     /// Creates an [`Io`](Self::Io) error.
     pub fn io(context: impl Into<String>, source: io::Error) -> Self {
-        let (context, source) = (context.into(), source.into());
+        let context = context.into();
+        let source = source.into();
         Self::Io { context, source }
     }
 }

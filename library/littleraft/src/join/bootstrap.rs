@@ -195,7 +195,8 @@ impl Joiner {
     /// Returns the initial members with their directories, if all agree. The cluster id is zero
     /// unless a restore has supplied it.
     fn first_membership(&self) -> Result<Membership, JoinError> {
-        let (mut members, mut missing) = (Vec::new(), Vec::new());
+        let mut members = Vec::new();
+        let mut missing = Vec::new();
         for member in &self.bootstrap.members {
             let directory_id = self.directory_of(member.id)?;
             missing.extend(directory_id.is_none().then_some(member.id));

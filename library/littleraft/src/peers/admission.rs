@@ -22,7 +22,8 @@ impl Peers {
         {
             return;
         }
-        let (raft, mut forward_to) = (&core.raft, None);
+        let raft = &core.raft;
+        let mut forward_to = None;
         let committed = raft.committed_membership();
         let outcome = if ![0, raft.config().cluster].contains(&message.cluster) {
             JoinOutcome::Rejected(JoinRejection::OtherCluster)
@@ -75,7 +76,8 @@ impl Peers {
             }
             Ok(_) => return JoinRejection::InProgress,
         };
-        let (id, address) = (joiner.replica, &request.address);
+        let id = joiner.replica;
+        let address = &request.address;
         self.warn(
             core,
             format!("cannot admit replica {id} at {address}: {reason}"),

@@ -336,7 +336,8 @@ impl Peers {
 }
 
 fn cluster_mismatch(raft: &Raft, message: &Message) -> Option<String> {
-    let (ours, theirs) = (raft.config().cluster, message.cluster);
+    let ours = raft.config().cluster;
+    let theirs = message.cluster;
     (ours != theirs).then(|| {
         format!(
             "it belongs to cluster {theirs:016x}, this replica to {ours:016x}; check the \

@@ -39,7 +39,8 @@ impl ClusterClock {
         let passed = now.monotonic.saturating_sub(self.at.monotonic);
         if passed > 0 {
             self.notice_jump(now, passed);
-            let (time, most) = (self.time.saturating_add(passed), passed / CORRECTION);
+            let time = self.time.saturating_add(passed);
+            let most = passed / CORRECTION;
             self.time = now.wall.clamp(time - most, time.saturating_add(most));
             self.at = now;
         }

@@ -16,7 +16,8 @@ impl Repairer {
         &self,
         machine: &M,
     ) -> Result<bool, RepairError> {
-        let (disk, dir) = (&*self.disk, &self.dir);
+        let disk = &*self.disk;
+        let dir = &self.dir;
         let Some(own) = Wal::identity(disk, dir).map_err(open_failed)? else {
             return Ok(false);
         };

@@ -109,7 +109,8 @@ impl Repairer {
         // A directory that still has the inner copy was moved deliberately.
         let was_mounted = file.as_ref().is_some_and(|file| file.is_mounted);
         if was_mounted && !self.is_mount_point(&self.dir) && !self.has_inner_copy() {
-            let (dir, member_file) = (self.dir.clone(), self.member_file_path());
+            let dir = self.dir.clone();
+            let member_file = self.member_file_path();
             return Err(StartError::NotMounted { dir, member_file });
         }
         Ok(file.filter(|file| file.others().next().is_some()))

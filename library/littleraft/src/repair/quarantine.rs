@@ -62,7 +62,8 @@ impl Repairer {
         now: Duration,
     ) -> Result<(), RepairError> {
         let name = format!("{CORRUPT_DATA}/{REPAIR_PREFIX}{}", now.as_millis());
-        let (cause, to) = (corruption.to_string(), self.dir.join(&name));
+        let cause = corruption.to_string();
+        let to = self.dir.join(&name);
         self.disk.remove_dir(&to).map_err(not_moved(&to))?;
         self.disk.create_dir(&to).map_err(not_moved(&to))?;
         // A record without old data does not count toward the daily limit, because a crash during
@@ -154,7 +155,8 @@ impl Repairer {
     /// Deletes the old data early if the disk has no room for a second copy. The leader that has
     /// admitted the new directory has all committed entries.
     fn make_room(&self, old_data: &Path) -> Result<(), RepairError> {
-        let (old, free) = (self.bytes_in(old_data), self.disk.free_bytes(old_data));
+        let old = self.bytes_in(old_data);
+        let free = self.disk.free_bytes(old_data);
         if old == 0 || free.is_none_or(|free| free >= old + SPARE_BYTES) {
             return Ok(());
         }

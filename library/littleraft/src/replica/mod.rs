@@ -145,7 +145,8 @@ impl<M: RawStateMachine> Replica<M> {
             ),
             None => (EntryKind::Command, encoded),
         };
-        let (bytes, max_bytes) = (payload.len(), self.handle.max_command_bytes);
+        let bytes = payload.len();
+        let max_bytes = self.handle.max_command_bytes;
         if bytes > max_bytes {
             return Pending::failed(ProposeError::TooLarge { bytes, max_bytes });
         }

@@ -165,7 +165,8 @@ mod tests {
 
     #[test]
     fn only_replica_that_differs_from_majority_stops() {
-        let (three, mut digests) = (voters(3), Digests::default());
+        let three = voters(3);
+        let mut digests = Digests::default();
         digests.take(report(7, 1));
         assert!(!digests.has_diverged(ReplicaId(1), report(7, 1), &three));
         assert!(
@@ -192,7 +193,8 @@ mod tests {
 
     #[test]
     fn missing_report_is_not_agreement() {
-        let (three, mut digests) = (voters(3), Digests::default());
+        let three = voters(3);
+        let mut digests = Digests::default();
         assert!(
             !digests.has_diverged(ReplicaId(2), report(7, 1), &three),
             "this replica has no digest yet"
@@ -208,7 +210,8 @@ mod tests {
 
     #[test]
     fn unchanged_state_is_compared_a_bounded_number_of_times() {
-        let (three, mut digests) = (voters(3), Digests::default());
+        let three = voters(3);
+        let mut digests = Digests::default();
         assert!(!digests.is_comparison_due(), "nothing was applied");
         digests.state_changed();
         digests.take(report(7, 1));

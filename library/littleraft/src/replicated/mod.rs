@@ -219,7 +219,8 @@ impl<M: RawStateMachine> Replicated<M> {
         base: &SnapshotMeta,
         snapshot: impl Read + Send + 'static,
     ) -> Result<(), ApplyFailure> {
-        let (new, old) = (base.position, self.at.position);
+        let new = base.position;
+        let old = self.at.position;
         assert!(
             new.index >= old.index,
             "a snapshot at {new} would roll back a state machine at {old}"
@@ -393,7 +394,8 @@ impl<M: RawStateMachine> Replicated<M> {
         request_id: RequestId,
         payload: &Bytes,
     ) -> Result<ProposalResult<M::Response>, ApplyFailure> {
-        let (position, checksum) = (entry.position, crc32c::crc32c(payload));
+        let position = entry.position;
+        let checksum = crc32c::crc32c(payload);
         let codec = M::RESPONSE_ENCODING.ok_or_else(no_codec)?;
         match self.sessions.attempt(position.index, request_id, checksum) {
             Err(error) => Ok(Err(error)),
@@ -532,9 +534,11 @@ mod tests {
     #[test]
     fn state_machine_time_never_decreases() {
         let new = || Replicated::new(Clock(0), SnapshotMeta::default(), Sessions::default(), 1);
-        let (mut one, mut other) = (new(), new());
+        let mut one = new();
+        let mut other = new();
         one.apply(&command(1, 900)).expect("entry should apply");
-        let (mut stream, view) = (Vec::new(), one.snapshot(None));
+        let mut stream = Vec::new();
+        let view = one.snapshot(None);
         let written = view.and_then(|mut view| view.write_to(&mut stream));
         written.expect("writing to memory should succeed");
         let installed = other.install(&one.base(), io::Cursor::new(stream));

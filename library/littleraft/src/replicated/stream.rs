@@ -74,7 +74,8 @@ pub fn read_with<T>(
 }
 
 fn read_sessions(stream: &mut dyn Read) -> io::Result<Sessions> {
-    let (mut magic, mut length) = ([0; 4], [0; 4]);
+    let mut magic = [0; 4];
+    let mut length = [0; 4];
     stream.read_exact(&mut magic)?;
     if magic != MAGIC {
         return Err(invalid(
@@ -82,7 +83,8 @@ fn read_sessions(stream: &mut dyn Read) -> io::Result<Sessions> {
         ));
     }
     stream.read_exact(&mut length)?;
-    let (length, mut sessions) = (u64::from(u32::from_le_bytes(length)), Vec::new());
+    let length = u64::from(u32::from_le_bytes(length));
+    let mut sessions = Vec::new();
     stream.take(length).read_to_end(&mut sessions)?;
     let sessions = Sessions::from_bytes(sessions.into());
     sessions.map_err(|_| invalid("the snapshot is corrupt: cannot decode its sessions"))

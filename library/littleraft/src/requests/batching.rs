@@ -51,7 +51,8 @@ mod tests {
 
     #[test]
     fn stalled_disk_delays_proposals_only_briefly() {
-        let (batch, deadline) = (started_at(1000), 1000 + DELAY_MAX);
+        let batch = started_at(1000);
+        let deadline = 1000 + DELAY_MAX;
         assert_eq!(batch.open_until(2000, 1), Some(deadline));
         assert_eq!(batch.open_until(deadline, 1), None);
     }

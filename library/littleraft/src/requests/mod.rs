@@ -95,7 +95,9 @@ struct Receivers<M: RawStateMachine> {
 }
 
 fn channels<M: RawStateMachine>() -> (Arc<Senders<M>>, Receivers<M>) {
-    let (commands, others, apply) = (channel(), channel(), channel());
+    let commands = channel();
+    let others = channel();
+    let apply = channel();
     let senders = Senders {
         commands: commands.0,
         others: others.0,

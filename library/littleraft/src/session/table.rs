@@ -385,7 +385,8 @@ mod tests {
         let large: &'static [u8] = &[7; BYTES_MAX / 2];
         sessions.register(3 * count, 3 * count, MOST);
         for (number, settled) in [(1, 1), (2, 1), (3, 1)] {
-            let (index, request_id) = (3 * count + number, request_id(3 * count, number, settled));
+            let index = 3 * count + number;
+            let request_id = request_id(3 * count, number, settled);
             propose(&mut sessions, index, request_id, 7, large).expect("new command should apply");
             check(&sessions);
         }
@@ -399,9 +400,11 @@ mod tests {
     #[test]
     fn lost_responses_do_not_change_the_eviction() {
         let evicted = |response: Option<Bytes>| {
-            let (mut sessions, count) = (Sessions::default(), 2 * TOTAL_MAX as u64);
+            let mut sessions = Sessions::default();
+            let count = 2 * TOTAL_MAX as u64;
             for index in 0..count {
-                let (id, number) = (index / 512, index % 512 + 1);
+                let id = index / 512;
+                let number = index % 512 + 1;
                 if number == 1 {
                     sessions.register(id, 2 * index, usize::MAX);
                 }

@@ -286,7 +286,8 @@ mod tests {
 
     #[test]
     fn follower_retention_uses_at_most_half_of_free_space() {
-        let (mut log, disk) = (new(), 60);
+        let mut log = new();
+        let disk = 60;
         for index in 1..=200 {
             let cut = apply(&mut log, [index], MIB, receiving(1 << 40));
             let left = index - cut;

@@ -35,7 +35,8 @@ use super::raw::{Kind, RawStateMachine};
 /// #       .disk(MemoryDisk::new()).cluster(hub.link(id))
 ///         .start(Counter::default)
 /// };
-/// let (first, second) = (start(1)?, start(2)?);
+/// let first = start(1)?;
+/// let second = start(2)?;
 /// let witness = Replica::builder(3)
 ///     .members(members)
 ///     .config(config)

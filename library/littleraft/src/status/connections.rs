@@ -54,7 +54,9 @@ mod tests {
 
     #[test]
     fn flapping_peer_is_reported_once_per_interval() {
-        let (mut connections, start, id) = (Connections::default(), Duration::ZERO, ReplicaId(2));
+        let mut connections = Connections::default();
+        let start = Duration::ZERO;
+        let id = ReplicaId(2);
         let members = [Member::voter(2, "b")];
         for (seconds, is_reported) in [(0, true), (1, false), (59, false), (60, true)] {
             let now = start + Duration::from_secs(seconds);

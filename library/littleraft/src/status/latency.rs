@@ -39,7 +39,8 @@ mod tests {
 
     #[test]
     fn slow_fsync_expires_after_two_periods() {
-        let (mut latency, started_at) = (LatencyTracker::default(), Duration::ZERO);
+        let mut latency = LatencyTracker::default();
+        let started_at = Duration::ZERO;
         let maxima = [(0, 300), (1, 2), (2, 2)].map(|(periods, millis)| {
             latency.flushed(started_at + periods * PERIOD, Duration::from_millis(millis));
             latency.flush().as_millis()

@@ -402,7 +402,8 @@ impl Inner {
         if raft.state() != State::Leader {
             self.latency.round_trips.clear();
         }
-        let (status, membership) = (&mut self.status, raft.membership());
+        let status = &mut self.status;
+        let membership = raft.membership();
         status.last_index = raft.last().index;
         status.durable = raft.durable();
         status.election_timeout = raft.election_timeout();

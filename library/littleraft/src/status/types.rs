@@ -130,7 +130,8 @@ pub struct ApplyError {
 
 impl ApplyError {
     pub(crate) fn new(index: u64, error: &io::Error) -> Self {
-        let (kind, message) = (error.kind(), error.to_string().into());
+        let kind = error.kind();
+        let message = error.to_string().into();
         Self {
             index,
             kind,

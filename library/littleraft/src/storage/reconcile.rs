@@ -39,10 +39,8 @@ pub(crate) fn reconcile<M: RawStateMachine>(
     };
     if at.position.index < restored.base.position.index {
         let stored = storage.snapshot.as_ref().map(|snapshot| snapshot.position);
-        let (begins, ends) = (
-            restored.base.position,
-            at.position.max(stored.unwrap_or_default()),
-        );
+        let begins = restored.base.position;
+        let ends = at.position.max(stored.unwrap_or_default());
         let corruption = storage
             .files
             .verify(begins)
@@ -104,7 +102,8 @@ fn stored_index<M: RawStateMachine>(machine: &M, last: u64) -> Result<u64, Start
 /// Checks that the state at `at` belongs to the same cluster as the log.
 fn check_same_cluster(at: &SnapshotMeta, storage: &Storage) -> Result<(), StartError> {
     // After a quorum-loss recovery, the log has more than one cluster id.
-    let (log, cluster) = (&storage.restored, at.membership.cluster);
+    let log = &storage.restored;
+    let cluster = at.membership.cluster;
     let mut memberships = log.memberships.iter().filter_map(Entry::membership);
     let is_same = cluster == storage.identity.cluster
         || cluster == log.base.membership.cluster

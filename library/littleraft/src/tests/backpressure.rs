@@ -34,7 +34,8 @@ fn burst(cluster: &mut Cluster, node: usize, count: usize) -> Vec<Proposal> {
 /// Also issues reads on those nodes.
 fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
     cluster.set_cost(COST);
-    let (mut proposals, mut reads) = (Vec::new(), Vec::new());
+    let mut proposals = Vec::new();
+    let mut reads = Vec::new();
     let mut nodes = nodes.iter().copied().cycle();
     let mut applied_in_time = 0;
     for step in 0..12 * CAPACITY {
@@ -61,7 +62,8 @@ fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
             .filter(|outcome| **outcome == wanted)
             .count()
     };
-    let (succeeded, busy) = (count(Ok(())), count(Err(Unavailable::Busy.into())));
+    let succeeded = count(Ok(()));
+    let busy = count(Err(Unavailable::Busy.into()));
     let unknown = outcomes.len() - succeeded - busy;
     let summary = format!("{succeeded} succeeded, {busy} busy, {unknown} unknown");
     assert!(unknown * 100 < outcomes.len(), "{summary}");
@@ -243,7 +245,8 @@ fn twice_the_read_capacity_keeps_reads_and_writes_succeeding() {
     let (mut cluster, node, _) = <Cluster>::start_with(1, |_| {});
     let host = &cluster.nodes[node].tasks.host;
     host.set_cost(Operation::Read, 10 * TICK);
-    let (mut reads, mut writes) = (Vec::new(), Vec::new());
+    let mut reads = Vec::new();
+    let mut writes = Vec::new();
     for number in 0..READS {
         reads.push(
             cluster.nodes[node]

@@ -133,7 +133,8 @@ fn sole_initial_member_stops_after_a_second_bootstrap() {
 
 /// Returns whether replica 1 of cluster 2 stops at a ping from cluster 1 to `to`.
 fn stops(first: &SnapshotMeta, to: MemberId, settings_hash: u64, is_caught_up: bool) -> bool {
-    let (own, address) = (MemberId::new(1, 2), voter(0).address);
+    let own = MemberId::new(1, 2);
+    let address = voter(0).address;
     let ping = Ping {
         source: voter(1).address,
         target: address.clone(),
@@ -159,7 +160,8 @@ fn stops(first: &SnapshotMeta, to: MemberId, settings_hash: u64, is_caught_up: b
 
 #[test]
 fn only_an_original_with_a_leader_stops_a_duplicate() {
-    let (sole, old) = (first_membership(2, 1), MemberId::new(1, 1));
+    let sole = first_membership(2, 1);
+    let old = MemberId::new(1, 1);
     let hash = sole.membership.settings_hash;
     assert!(stops(&sole, old, hash, true));
     assert!(!stops(&sole, old, hash, false), "it has no leader");

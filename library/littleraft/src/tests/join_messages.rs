@@ -54,7 +54,8 @@ impl Values {
     }
 
     fn member(&mut self) -> Member {
-        let (id, voter) = (self.id(), Some(Role::Voter));
+        let id = self.id();
+        let voter = Some(Role::Voter);
         let replacement = Replacement {
             directory_id: self.id().directory_id,
             is_promoted: self.flag(),

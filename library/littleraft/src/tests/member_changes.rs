@@ -32,7 +32,8 @@ fn time_out(cluster: &mut Cluster, node: usize, change: Change) -> MembersError 
 }
 
 fn not_caught_up(node: usize) -> MembersError {
-    let (members, why) = (vec![id(node)], ChangeError::Lagging(id(node), None));
+    let members = vec![id(node)];
+    let why = ChangeError::Lagging(id(node), None);
     MembersError::NotCaughtUp { members, why }
 }
 
@@ -89,7 +90,8 @@ fn add_fails_if_member_is_removed_before_promotion() {
     let add = cluster.nodes[follower].change(Change::Add(voter(NEW)));
     cluster.until(|cluster| member_count(cluster, leader) == 4);
     cluster.change(leader, Change::Remove(id(NEW))).unwrap();
-    let (error, members) = (cluster.wait(add).unwrap_err(), vec![id(NEW)]);
+    let error = cluster.wait(add).unwrap_err();
+    let members = vec![id(NEW)];
     assert_eq!(error, MembersError::Superseded { members });
     let text = error.to_string();
     assert!(text.contains("replica 4 joined, but was removed or demoted"));

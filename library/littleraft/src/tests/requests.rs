@@ -143,7 +143,8 @@ fn uncommitted_proposal_times_out_as_unknown() {
     let mut node = <Node>::scripted(60 * SECOND);
     node.elect();
     node.advance(SECOND);
-    let (applied, registered) = (node.propose("x"), node.replica.register_session());
+    let applied = node.propose("x");
+    let registered = node.replica.register_session();
     node.run();
     node.advance(TIMEOUT - TICK);
     assert!(!applied.is_ready() && !registered.is_ready());

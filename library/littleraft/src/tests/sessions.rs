@@ -48,7 +48,8 @@ fn snapshot_transfers_sessions() {
 fn sessions_survive_restart() {
     let (mut cluster, node, _) = <Cluster>::start_with(1, |_| {});
     let mut session = register(&mut cluster, node);
-    let (early, late) = (session.next_request_id(), session.next_request_id());
+    let early = session.next_request_id();
+    let late = session.next_request_id();
     assert_eq!(propose(&mut cluster, node, "early", early), Ok(1));
     cluster.take_snapshot(node).unwrap();
     assert_eq!(propose(&mut cluster, node, "late", late), Ok(2));
@@ -116,7 +117,8 @@ fn commands_apply_once_across_failovers() {
 fn invalid_session_attempts_are_rejected() {
     let (mut cluster, leader, follower) = Cluster::start();
     let mut session = register(&mut cluster, leader);
-    let (first, open) = (session.next_request_id(), session.next_request_id());
+    let first = session.next_request_id();
+    let open = session.next_request_id();
     session.acknowledge(first);
     let third = session.next_request_id();
     assert_eq!(propose(&mut cluster, leader, "third", third), Ok(1));

@@ -285,7 +285,8 @@ fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
 
 /// Flips a bit of [`FIRST`] in a file. A second call undoes that.
 fn flip_a_bit(path: &Path) -> io::Result<()> {
-    let (bytes, rest) = (fs::read(path)?, &FIRST.as_bytes()[1..]);
+    let bytes = fs::read(path)?;
+    let rest = &FIRST.as_bytes()[1..];
     let found = bytes.windows(rest.len()).position(|window| window == rest);
     let at = found.expect("file should contain the first command") - 1;
     RealDisk.open(path)?.write_at(&[bytes[at] ^ 1], at as u64)

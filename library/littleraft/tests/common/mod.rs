@@ -158,7 +158,8 @@ impl RawStateMachine for Journal {
         if query.query == "count" {
             return self.commands.len().to_string().into();
         }
-        let (from, term) = (query.from.replica, query.term);
+        let from = query.from.replica;
+        let term = query.term;
         let text = String::from_utf8_lossy(&query.query);
         format!("{from} asks {text} in term {term}").into()
     }
@@ -273,7 +274,8 @@ pub struct Dir(pub PathBuf);
 impl Dir {
     pub fn new(name: &str) -> Self {
         static CREATED: AtomicU32 = AtomicU32::new(0);
-        let (process, number) = (std::process::id(), CREATED.fetch_add(1, Ordering::Relaxed));
+        let process = std::process::id();
+        let number = CREATED.fetch_add(1, Ordering::Relaxed);
         let dir = std::env::temp_dir().join(format!("little-raft-{name}-{process}-{number}"));
         let _ = fs::remove_dir_all(&dir);
         Self(dir)
@@ -323,7 +325,8 @@ pub fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("directory should be created");
     for entry in fs::read_dir(from).expect("directory should exist") {
         let name = entry.expect("directory should be readable").file_name();
-        let (from, to) = (from.join(&name), to.join(&name));
+        let from = from.join(&name);
+        let to = to.join(&name);
         if from.is_dir() {
             copy_dir(&from, &to);
         } else {

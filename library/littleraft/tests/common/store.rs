@@ -59,7 +59,8 @@ impl Store {
             Ok(bytes) => (Encoding::MESSAGE_PACK.decode)(&bytes.into())?,
             Err(_) => Record::default(),
         };
-        let (stored, is_corrupt) = (Arc::new(current.clone()), AtomicBool::new(false));
+        let stored = Arc::new(current.clone());
+        let is_corrupt = AtomicBool::new(false);
         Ok(Self {
             file,
             mode,

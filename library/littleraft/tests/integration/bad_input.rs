@@ -27,12 +27,14 @@ type Row<'a> = (&'a str, &'a dyn Fn() -> String, &'a str);
 #[test]
 fn mistakes_return_helpful_errors_and_change_nothing() {
     let _watchdog = Watchdog::new();
-    let (dir, other) = (Dir::new("mistakes"), Dir::new("more-mistakes"));
+    let dir = Dir::new("mistakes");
+    let other = Dir::new("more-mistakes");
     let mut initial_members = members(4);
     let (_, fourth) = initial_members
         .pop()
         .expect("member list should not be empty");
-    let (first, third) = (&initial_members[0].1, &initial_members[2].1);
+    let first = &initial_members[0].1;
+    let third = &initial_members[2].1;
     let builder = |id: u64, dir: &Dir| {
         let builder = test_builder::<Journal>(id).data_dir(dir.0.join(id.to_string()));
         builder.timing(timing())
@@ -241,7 +243,8 @@ fn greet_as_version(version: u16, address: &str) -> String {
 
 /// Joins a replica that requires TLS, without TLS.
 fn without_certificate() -> String {
-    let (dir, members) = (Dir::new("no-certificate"), members(2));
+    let dir = Dir::new("no-certificate");
+    let members = members(2);
     let key = KeyPair::generate().expect("key generation should succeed");
     let own = CertificateParams::new(["127.0.0.1".to_owned()]).expect("host name should be valid");
     let own = CertifiedIssuer::self_signed(own, key).expect("signing should succeed");

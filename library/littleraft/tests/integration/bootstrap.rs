@@ -72,8 +72,10 @@ fn equivalent_address_spellings_are_accepted() {
 
 #[test]
 fn check_of_any_member_delays_the_bootstrap() {
-    let (hosts, is_ready) = (Hosts::new(), Arc::new(AtomicBool::new(false)));
-    let (flag, reason) = (is_ready.clone(), "a backup exists");
+    let hosts = Hosts::new();
+    let is_ready = Arc::new(AtomicBool::new(false));
+    let flag = is_ready.clone();
+    let reason = "a backup exists";
     let check = move || {
         flag.load(Ordering::SeqCst)
             .then_some(())

@@ -41,7 +41,8 @@ fn service(address: &str) -> (Service, Runtime) {
 impl Cluster for Service {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
         let _entered = self.runtime.enter();
-        let (listener, routes) = (self.listener.take(), transport::routes(inbox.clone()));
+        let listener = self.listener.take();
+        let routes = transport::routes(inbox.clone());
         tokio::spawn(axum::serve(listener.unwrap(), routes).into_future());
         self.http.start(inbox)
     }

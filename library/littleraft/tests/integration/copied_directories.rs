@@ -28,7 +28,9 @@ struct Three {
 
 impl Three {
     fn new(name: &str) -> Self {
-        let (watchdog, dir, members) = (Watchdog::unless_virtual(), Dir::new(name), members(4));
+        let watchdog = Watchdog::unless_virtual();
+        let dir = Dir::new(name);
+        let members = members(4);
         let three = &members[..3];
         let start = |id: u64| {
             let started = builder(id, three, &dir.0.join(id.to_string()));

@@ -78,7 +78,8 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
             fs::rename(link.with_extension("new"), link)
         },
     ];
-    let (_time, dir) = (VirtualTime::start(), Dir::new("lost-directory"));
+    let _time = VirtualTime::start();
+    let dir = Dir::new("lost-directory");
     fs::create_dir(&dir.0).expect("creates");
     fs::create_dir(dir.0.join("target")).expect("creates");
     symlink("target", dir.0.join("2")).expect("links");

@@ -21,7 +21,8 @@ fn alone<M: RawStateMachine>(disk: impl Disk) -> Builder<M> {
 
 #[test]
 fn replica_restarts_on_a_memory_disk_without_real_files() {
-    let (_time, disk) = (VirtualTime::start(), MemoryDisk::new());
+    let _time = VirtualTime::start();
+    let disk = MemoryDisk::new();
     for count in 1..=2 {
         let replica = alone(disk.clone()).start(Journal::default).unwrap();
         assert_eq!(outcome(replica.propose(FIRST.into())), Ok(count));
@@ -32,7 +33,8 @@ fn replica_restarts_on_a_memory_disk_without_real_files() {
 
 #[test]
 fn stopped_replica_closes_its_files() {
-    let (_watchdog, disk) = (Watchdog::new(), FaultyDisk::in_memory());
+    let _watchdog = Watchdog::new();
+    let disk = FaultyDisk::in_memory();
     // Only on threads could the result of `stop` overtake the workers.
     let builder = alone(disk.clone()).cluster(MemoryCluster::new().link(1));
     let replica = builder.start(Journal::default).unwrap();
@@ -44,7 +46,8 @@ fn stopped_replica_closes_its_files() {
 
 #[test]
 fn layout_is_checked_on_the_custom_disk() {
-    let (_time, disk) = (VirtualTime::start(), MemoryDisk::new());
+    let _time = VirtualTime::start();
+    let disk = MemoryDisk::new();
     let start = || alone(disk.clone()).data_dir("data").start(Journal::default);
     let file = Path::new("data/members");
     disk.create_dir(Path::new("data")).unwrap();
@@ -86,7 +89,8 @@ fn in_memory_state_machine_is_repaired() {
 
 #[test]
 fn durable_state_machine_is_not_repaired() {
-    let (_time, dir) = (VirtualTime::start(), Dir::new("custom-disk"));
+    let _time = VirtualTime::start();
+    let dir = Dir::new("custom-disk");
     let disk = MemoryDisk::new();
     let start = |id: u64| {
         test_builder(id)

@@ -185,7 +185,8 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
             .config(test_config(|config| config.snapshot_entries = 20));
         builder.start(Journal::default).and_then(await_start)
     };
-    let (ours, theirs) = (members(1), [(1, "127.0.0.1:8001".to_owned())]);
+    let ours = members(1);
+    let theirs = [(1, "127.0.0.1:8001".to_owned())];
     let replica = start(&dirs[0], &ours).expect("replica should start");
     let acknowledged: Vec<String> = (0..15).map(|number| format!("a {number}")).collect();
     for command in &acknowledged {

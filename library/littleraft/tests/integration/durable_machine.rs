@@ -91,7 +91,8 @@ fn durable_state_machine_applies_once_and_serves_snapshots() {
 #[test]
 fn durable_state_machine_restarts_after_compaction() {
     let _time = VirtualTime::start();
-    let (dir, disk) = (Dir::new("durable-cut"), Disk::default());
+    let dir = Dir::new("durable-cut");
+    let disk = Disk::default();
     let start = || {
         test_builder::<Counter>(1)
             .members([(1, "")])
@@ -147,12 +148,11 @@ fn durable_state_machine_respects_retained_bytes() {
 
 #[test]
 fn state_ahead_of_its_own_log_is_corruption() {
-    let (_time, dir, disk) = (
-        VirtualTime::start(),
-        Dir::new("durable-ahead"),
-        Disk::default(),
-    );
-    let (log, old_log) = (dir.0.join("log"), dir.0.join("old"));
+    let _time = VirtualTime::start();
+    let dir = Dir::new("durable-ahead");
+    let disk = Disk::default();
+    let log = dir.0.join("log");
+    let old_log = dir.0.join("old");
     let start = |log: &Path| {
         test_builder::<Counter>(1)
             .members([(1, "")])

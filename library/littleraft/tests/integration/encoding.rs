@@ -44,7 +44,8 @@ fn round_trips<T: Value>(value: &T, blank: T) -> [io::Result<T>; 3] {
     let [command, response] =
         encodings.map(|encoding| (encoding.decode)(&(encoding.encode)(value)?));
     let state = || {
-        let (mut bytes, mut restored) = (Vec::new(), Cell(blank));
+        let mut bytes = Vec::new();
+        let mut restored = Cell(blank);
         Cell(value.clone()).snapshot()?.write_to(&mut bytes)?;
         RawStateMachine::restore(&mut restored, &mut &bytes[..])?;
         Ok(restored.0)

@@ -48,7 +48,9 @@ impl EventLog {
 
 #[test]
 fn fsyncs_round_trips_and_traffic_are_reported() {
-    let (_watchdog, dir, events) = (Watchdog::new(), Dir::new("events"), EventLog::default());
+    let _watchdog = Watchdog::new();
+    let dir = Dir::new("events");
+    let events = EventLog::default();
     let cluster = members(3);
     let replicas = cluster.iter().map(|(id, _)| {
         let builder = test_builder::<Journal>(*id)
@@ -86,7 +88,8 @@ fn fsyncs_round_trips_and_traffic_are_reported() {
 /// The transport's threads also report events.
 #[test]
 fn panicking_observer_does_not_stop_replica() {
-    let (_watchdog, dir) = (Watchdog::new(), Dir::new("panics"));
+    let _watchdog = Watchdog::new();
+    let dir = Dir::new("panics");
     let cluster = members(3);
     let replicas = cluster.iter().map(|(id, _)| {
         let is_first = *id == 1;
@@ -111,11 +114,9 @@ fn panicking_observer_does_not_stop_replica() {
 
 #[test]
 fn disk_full_and_disk_free_are_reported() {
-    let (_time, events, disk) = (
-        VirtualTime::start(),
-        EventLog::default(),
-        FaultyDisk::in_memory(),
-    );
+    let _time = VirtualTime::start();
+    let events = EventLog::default();
+    let disk = FaultyDisk::in_memory();
     let replica = test_builder::<Journal>(1)
         .members([(1, "one")])
         .disk(disk.clone())
@@ -135,7 +136,8 @@ fn disk_full_and_disk_free_are_reported() {
 /// The only voter has no successor, so it stops without transferring leadership.
 #[test]
 fn closed_connection_starts_an_election_and_appears_in_the_status() {
-    let (events, hosts) = (EventLog::default(), members(2));
+    let events = EventLog::default();
+    let hosts = members(2);
     let builder = |id| {
         test_builder(id)
             .disk(MemoryDisk::new())

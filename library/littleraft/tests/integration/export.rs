@@ -9,7 +9,8 @@ use crate::common::{Journals, outcome, test_config, until};
 #[test]
 fn follower_exports_applied_commands_in_order() {
     let cluster = Journals::new(3);
-    let (leader, follower) = (cluster.at(cluster.leader()), cluster.at(cluster.follower()));
+    let leader = cluster.at(cluster.leader());
+    let follower = cluster.at(cluster.follower());
     let propose = |number: usize| {
         // These commands are large enough to require several exports.
         let command = number.to_string().repeat(50_000);
@@ -17,7 +18,8 @@ fn follower_exports_applied_commands_in_order() {
         (committed.unwrap().index, command.into())
     };
     let expected = Vec::from_iter((0..20).map(propose)).split_off(2);
-    let (mut next, mut exported) = (expected[0].0, Vec::new());
+    let mut next = expected[0].0;
+    let mut exported = Vec::new();
     until("all commands are exported", || {
         for entry in outcome(follower.export_entries(next, 256 << 10)).unwrap() {
             next = entry.position.index + 1;

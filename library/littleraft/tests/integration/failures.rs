@@ -28,7 +28,8 @@ fn panicking_command_stops_replica_and_fails_requests() {
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
     let reason = until("the replica stops", || test_cluster.at(1).status().stopped);
-    let (index, text) = (status.applied + 1, "injected panic".into());
+    let index = status.applied + 1;
+    let text = "injected panic".into();
     assert_eq!(reason, StopReason::Command { index, text });
     assert_eq!(
         outcome(test_cluster.at(1).propose("late".into())),

@@ -77,7 +77,8 @@ fn wrong_initial_members_can_be_corrected() {
 /// The application calls `initialize` at every start, and its peers are unreachable at first.
 #[test]
 fn initialize_after_a_lost_volume_rejoins() {
-    let (hosts, partition) = (Hosts::new(), Partition::default());
+    let hosts = Hosts::new();
+    let partition = Partition::default();
     let [first, second, _third] = initialized(&hosts);
     stop([first]);
     hosts.wipe(1);

@@ -95,7 +95,8 @@ fn data_that_appears_after_an_idle_start_is_rejected() {
 /// The trial start has bootstrapped a cluster, whose log does not account for the data.
 #[test]
 fn import_after_a_trial_start_is_rejected_instead_of_ignored() {
-    let (hosts, mode) = (Hosts::new(), Mode::Buffered);
+    let hosts = Hosts::new();
+    let mode = Mode::Buffered;
     let trial = hosts.try_start_store(hosts.initial(1, 1), mode).unwrap();
     assert_eq!(total(&trial), 0);
     stop([trial]);
@@ -253,7 +254,8 @@ fn witness_cluster_is_recovered_from_the_only_state() {
     });
     stop([first]);
     fs::remove_file(hosts.member_file(1)).unwrap();
-    let (first, second) = (start_first(), hosts.start_store(hosts.idle(2)));
+    let first = start_first();
+    let second = hosts.start_store(hosts.idle(2));
     outcome(first.change_members(MemberChange::new().add(2, hosts.address(2)))).unwrap();
     await_voters(&second);
     assert_eq!(total(&second), 1);

@@ -133,7 +133,8 @@ fn count(replica: &Replica<Faulty>) -> u64 {
 #[test]
 fn failed_command_is_retried_without_repeating_others() {
     let _time = VirtualTime::start();
-    let (host, dir) = (Host::default(), Dir::new("retry-apply"));
+    let host = Host::default();
+    let dir = Dir::new("retry-apply");
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Apply, ErrorKind::Other);
     let commands = ["first", "write"].map(|command| replica.propose(command.into()));
@@ -153,7 +154,8 @@ fn failed_command_is_retried_without_repeating_others() {
 #[test]
 fn commit_is_retried_on_a_full_disk() {
     let _time = VirtualTime::start();
-    let (host, dir) = (Host::default(), Dir::new("retry-commit"));
+    let host = Host::default();
+    let dir = Dir::new("retry-commit");
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Commit, ErrorKind::StorageFull);
     let command = replica.propose("write".into());
@@ -167,7 +169,8 @@ fn commit_is_retried_on_a_full_disk() {
 #[test]
 fn read_when_sees_no_uncommitted_state_during_a_pause() {
     let _time = VirtualTime::start();
-    let (host, dir) = (Host::default(), Dir::new("retry-read-when"));
+    let host = Host::default();
+    let dir = Dir::new("retry-read-when");
     let replica = host.start_alone(&dir);
     let wait = || replica.read_when(|machine| (machine.0.count > 0).then_some(machine.0.count));
     let before = wait();
@@ -185,7 +188,8 @@ fn read_when_sees_no_uncommitted_state_during_a_pause() {
 #[test]
 fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
     let _time = VirtualTime::start();
-    let (host, dir) = (Host::default(), Dir::new("retry-stop"));
+    let host = Host::default();
+    let dir = Dir::new("retry-stop");
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Apply, ErrorKind::StorageFull);
     let command = replica.propose("write".into());
@@ -206,7 +210,8 @@ fn corruption_and_failed_sync_stop_the_replica() {
         (Operation::Apply, ErrorKind::InvalidData),
         (Operation::Commit, ErrorKind::Other),
     ] {
-        let (host, dir) = (Host::default(), Dir::new("retry-never"));
+        let host = Host::default();
+        let dir = Dir::new("retry-never");
         let replica = host.start_alone(&dir);
         host.fault.set(operation, kind);
         assert!(outcome(replica.propose("write".into())).is_err());

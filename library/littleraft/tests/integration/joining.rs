@@ -77,7 +77,8 @@ fn join_skips_a_dead_address_and_waits_for_a_late_one() {
     let hosts = Hosts::new();
     let addresses = [1, 5].map(|host| hosts.address(host).to_owned());
     let second = hosts.start(hosts.on(2, 2).join(&addresses));
-    let (started, proposed) = (second.started(), second.propose(FIRST.into()));
+    let started = second.started();
+    let proposed = second.propose(FIRST.into());
     await_joining(&second, &JoinError::NoReply(addresses.into()));
     assert!(!started.is_ready());
 
@@ -135,7 +136,8 @@ fn join_requires_the_token_unless_it_is_omitted_or_the_member_was_added() {
 fn stop_interrupts_a_join_and_rejects_queued_requests() {
     let hosts = Hosts::new();
     let second = hosts.start(hosts.joining(2, 1));
-    let (proposed, read) = (second.propose("a".into()), second.read(|_| ()));
+    let proposed = second.propose("a".into());
+    let read = second.read(|_| ());
     assert_eq!(outcome(second.stop()), Ok(()));
     assert_eq!(outcome(proposed), Err(Unavailable::Stopped.into()));
     assert_eq!(outcome(read), Err(Unavailable::Stopped.into()));

@@ -11,9 +11,11 @@ use crate::common::{Journal, Journals, outcome, until};
 #[test]
 fn leadership_waits_until_earlier_terms_are_applied() {
     let mut cluster = Journals::on_threads(3);
-    let (old, new) = (cluster.leader(), cluster.follower());
+    let old = cluster.leader();
+    let new = cluster.follower();
     let slow = Journal::default();
-    let (stuck, is_stuck) = (slow.stuck.clone(), slow.is_stuck.clone());
+    let stuck = slow.stuck.clone();
+    let is_stuck = slow.is_stuck.clone();
     stuck.store(true, Ordering::SeqCst);
     cluster.kill(new);
     cluster.start_with(new, slow, |builder| builder);

@@ -387,10 +387,12 @@ impl<C> Drop for Counted<C> {
 
 #[test]
 fn repair_reuses_custom_transport() {
-    let (hub, transports) = (MemoryCluster::new(), Arc::<Probe>::default());
+    let hub = MemoryCluster::new();
+    let transports = Arc::<Probe>::default();
     let probe = transports.clone();
     let three = Three::with("live-custom", move |id, builder| {
-        let (cluster, probe) = (hub.link(id), probe.clone());
+        let cluster = hub.link(id);
+        let probe = probe.clone();
         builder.cluster(Counted { cluster, probe })
     });
     three.corrupt_log();

@@ -35,7 +35,8 @@ fn history(replica: &Replica<Journal>) -> Vec<Membership> {
 #[test]
 fn replacement_swaps_voters_in_one_step() {
     let test_cluster = Journals::new(3);
-    let (leader, old) = (test_cluster.leader(), test_cluster.follower());
+    let leader = test_cluster.leader();
+    let old = test_cluster.follower();
     let new = joining(4);
     let change = MemberChange::new().replace(old, 4, "4");
     let members = outcome(test_cluster.at(leader).change_members(change))
@@ -66,7 +67,8 @@ fn replacement_keeps_the_address() {
         |address| MemberChange::new().remove(3).add(4, address),
     ];
     for change in changes {
-        let (hosts, old) = (Hosts::new(), 3);
+        let hosts = Hosts::new();
+        let old = 3;
         let [first, _second, third] = hosts.three();
         stop([third]);
         hosts.wipe(old);

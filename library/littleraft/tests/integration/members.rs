@@ -154,7 +154,8 @@ fn leader_that_removes_itself_transfers_leadership_and_stops() {
 #[test]
 fn invalid_changes_are_rejected_with_reason() {
     let cluster = Journals::new(3);
-    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let leader = cluster.leader();
+    let follower = cluster.follower();
     outcome(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
     let version = cluster.at(leader).status().members_version;
     let soon = || MemberChange::new().timeout(Duration::from_secs(5));
@@ -192,7 +193,8 @@ fn invalid_changes_are_rejected_with_reason() {
 #[test]
 fn leadership_returns_to_preferred_member_and_timing_is_shared() {
     let mut cluster = Journals::new(3);
-    let (leader, preferred) = (cluster.leader(), cluster.follower());
+    let leader = cluster.leader();
+    let preferred = cluster.follower();
     let prefer = MemberChange::new().set_priority(preferred, 5);
     outcome(cluster.at(leader).change_members(prefer)).expect("change should succeed");
     until("the preferred member is the leader", || {

@@ -160,14 +160,16 @@ fn snapshot_transfer_respects_rate_limit() {
         .ok()?;
         (restored.value >= count).then_some(())
     });
-    let (took, least) = (time::now() - started_at, Duration::from_millis(400));
+    let took = time::now() - started_at;
+    let least = Duration::from_millis(400);
     assert!(took > least, "{took:?} for more than 300 kB at 500 kB/s");
 }
 
 #[test]
 fn proposal_for_other_term_is_not_applied() {
     let cluster = Journals::new(3);
-    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let leader = cluster.leader();
+    let follower = cluster.follower();
     let current = cluster.at(leader).status().term;
     for (count, id) in (1..).zip([leader, follower]) {
         let in_term = |term| {

@@ -100,7 +100,8 @@ fn elections() -> Vec<Body> {
         },
     ];
     for kind in [VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer] {
-        let (number, sent) = (41, 42);
+        let number = 41;
+        let sent = 42;
         bodies.push(Body::RequestVote(RequestVote {
             number,
             sent,

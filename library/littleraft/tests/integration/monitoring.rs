@@ -47,7 +47,8 @@ fn weak_replica_is_available_in_the_factory() {
 #[test]
 fn proposals_are_counted_on_the_proposing_replica() {
     let cluster = Journals::new(3);
-    let (leader, follower) = (cluster.at(cluster.leader()), cluster.at(cluster.follower()));
+    let leader = cluster.at(cluster.leader());
+    let follower = cluster.at(cluster.follower());
     let pending = follower.propose("awaited".into());
     drop(follower.propose("dropped".into()));
     assert_eq!(counts(follower), [2, 0, 0]);

@@ -143,7 +143,8 @@ impl<C: Cluster> Cluster for MixedVersions<C> {
 
 #[test]
 fn next_version_follows_and_leads_in_the_same_cluster() {
-    let (hub, undecodable) = (MemoryCluster::new(), Arc::<AtomicUsize>::default());
+    let hub = MemoryCluster::new();
+    let undecodable = Arc::<AtomicUsize>::default();
     let started = AtomicU64::new(0);
     let cluster = Journals::with(3, |builder| {
         builder.cluster(MixedVersions {

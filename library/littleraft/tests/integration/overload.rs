@@ -166,7 +166,8 @@ fn backlog_rejects_proposals_and_does_not_delay_stop() {
 
 #[test]
 fn hung_leader_transfers_leadership_and_reports_why() {
-    let (hub, reports) = (MemoryCluster::new(), Arc::new(Mutex::new(Vec::new())));
+    let hub = MemoryCluster::new();
+    let reports = Arc::new(Mutex::new(Vec::new()));
     let machines = [(); 3].map(|()| Slow::default());
     let replicas = [1, 2, 3].map(|id| {
         let reports = reports.clone();
@@ -220,7 +221,8 @@ fn stop_cancels_saving_a_snapshot() {
 
 #[test]
 fn stop_cancels_sending_a_snapshot() {
-    let (hub, machine) = (MemoryCluster::new(), Slow::default());
+    let hub = MemoryCluster::new();
+    let machine = Slow::default();
     machine.has_endless_snapshot.store(true, SeqCst);
     let replicas = [1, 2, 3].map(|id| {
         let machine = machine.clone();
@@ -262,7 +264,8 @@ fn stop_cancels_sending_a_snapshot() {
 fn concurrent_waiters_receive_the_final_status() {
     let replica = single(&Slow::default());
     let first = replica.status_when(|status| status.stopped.is_some());
-    let ((entered, has_entered), (resume, may_resume)) = (mpsc::channel(), mpsc::channel::<()>());
+    let (entered, has_entered) = mpsc::channel();
+    let (resume, may_resume) = mpsc::channel::<()>();
     let other = replica.clone();
     let second = thread::spawn(move || {
         let mut entered = Some(entered);

@@ -132,7 +132,8 @@ impl DurableStateMachine for Fragile {
 
 #[test]
 fn corrected_binary_applies_the_command_exactly_once() {
-    let (cluster, disk) = (Directories::new("durable", 1), Disk::default());
+    let cluster = Directories::new("durable", 1);
+    let disk = Disk::default();
     let fragile = prepared(Fragile(Counter::open(&disk)));
     let replica = cluster.builder(1).start_any(fragile).unwrap();
     let mut session = outcome(replica.register_session()).unwrap();

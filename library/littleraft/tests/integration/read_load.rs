@@ -15,7 +15,8 @@ fn dropped_and_expired_reads_do_not_run() {
         }))
     });
     let replica = cluster.at(cluster.leader());
-    let (runs, (release, blocked)) = (Arc::new(AtomicUsize::new(0)), channel::<()>());
+    let runs = Arc::new(AtomicUsize::new(0));
+    let (release, blocked) = channel::<()>();
     let read = || {
         let runs = runs.clone();
         replica.read(move |_| runs.fetch_add(1, Ordering::SeqCst))

@@ -41,7 +41,8 @@ fn current_state_is_checked_without_a_leader() {
 #[test]
 fn wait_outlasts_the_timeout_and_sees_a_later_command() {
     let cluster = Journals::new(3);
-    let (leader, follower) = (cluster.at(cluster.leader()), cluster.at(cluster.follower()));
+    let leader = cluster.at(cluster.leader());
+    let follower = cluster.at(cluster.follower());
     let waiting = wait_for(follower, 2);
     propose(leader, "first");
     time::sleep(2 * TIMEOUT);
@@ -59,7 +60,8 @@ fn change_in_a_snapshot_is_seen() {
             config.digest_interval = Duration::MAX;
         }))
     });
-    let (leader, follower) = (cluster.at(cluster.leader()), cluster.at(cluster.follower()));
+    let leader = cluster.at(cluster.leader());
+    let follower = cluster.at(cluster.follower());
     let waiting = follower.read_when(|journal| journal.commands.first().map(|_| journal.restored));
     cluster.hub.isolate(follower.id().0);
     compact(leader);

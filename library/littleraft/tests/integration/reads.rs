@@ -21,7 +21,8 @@ fn read_at_least_sees_write_on_any_replica() {
             config.timeout = Duration::from_secs(5)
         }))
     });
-    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
+    let leader = test_cluster.leader();
+    let follower = test_cluster.follower();
     for number in 1..=50 {
         outcome(test_cluster.at(leader).propose(format!("{number}").into()))
             .expect("proposal should succeed");
@@ -42,7 +43,8 @@ fn isolated_leader_serves_no_read_or_query() {
     let leader = cluster.at(cluster.leader());
     assert_eq!(outcome(leader.read(|_| ())), Ok(()));
     cluster.hub.isolate(leader.id().0);
-    let (read, query) = (leader.read(|_| ()), leader.query_leader("count"));
+    let read = leader.read(|_| ());
+    let query = leader.query_leader("count");
     assert_proposal_times_out(leader);
     assert!(!read.is_ready(), "no quorum has confirmed the read");
     assert!(!query.is_ready(), "no quorum has confirmed the query");
@@ -54,7 +56,8 @@ fn isolated_leader_serves_no_read_or_query() {
 #[test]
 fn any_replica_can_query_the_leader() {
     let mut test_cluster = Journals::new(3);
-    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
+    let leader = test_cluster.leader();
+    let follower = test_cluster.follower();
     let term = test_cluster.at(leader).status().term;
     for asks in [leader, follower] {
         let answer = outcome(test_cluster.at(asks).query_leader("who leads"));
@@ -63,7 +66,8 @@ fn any_replica_can_query_the_leader() {
             Ok(format!("{asks} asks who leads in term {term}").into())
         );
     }
-    let (bytes, max_bytes) = ((16 << 10) + 1, 16 << 10);
+    let bytes = (16 << 10) + 1;
+    let max_bytes = 16 << 10;
     let too_long = outcome(test_cluster.at(leader).query_leader(vec![0; bytes]));
     let sizes = format!("limit: {max_bytes} bytes, size: {bytes} bytes");
     assert!(matches!(too_long, Err(ReadError::Invalid(text)) if text.contains(&sizes)));
@@ -78,7 +82,8 @@ fn any_replica_can_query_the_leader() {
 #[test]
 fn stale_read_reports_time_since_last_contact() {
     let mut test_cluster = Journals::new(3);
-    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
+    let leader = test_cluster.leader();
+    let follower = test_cluster.follower();
     outcome(test_cluster.at(leader).propose("x".into())).expect("proposal should succeed");
     let token = test_cluster.at(leader).status().applied;
     outcome(test_cluster.at(follower).read_at_least(token, |_| ()))
@@ -140,7 +145,8 @@ fn followers_apply_without_a_heartbeat() {
 /// read.
 #[test]
 fn lease_read_needs_no_round_trip() {
-    let (longest, drift) = (Duration::from_secs(2), Duration::from_millis(1));
+    let longest = Duration::from_secs(2);
+    let drift = Duration::from_millis(1);
     let slow = Timing {
         heartbeat: Duration::from_millis(20),
         election: Duration::from_secs(2),
@@ -176,7 +182,8 @@ fn lease_read_needs_no_round_trip() {
 #[test]
 fn read_after_blocked_command_times_out() {
     let machine = Journal::default();
-    let (hangs, is_stuck) = (machine.stuck.clone(), machine.is_stuck.clone());
+    let hangs = machine.stuck.clone();
+    let is_stuck = machine.is_stuck.clone();
     hangs.store(true, Ordering::SeqCst);
     let mut test_cluster = Journals::on_threads(1);
     test_cluster.kill(1);

@@ -389,11 +389,9 @@ fn unrecoverable_directory_is_rejected_with_reason() {
 
 #[test]
 fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
-    let (_time, at, everybody) = (
-        VirtualTime::start(),
-        Dir::new("recover-state-ahead"),
-        members(3),
-    );
+    let _time = VirtualTime::start();
+    let at = Dir::new("recover-state-ahead");
+    let everybody = members(3);
     let test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
     test_cluster.iter().for_each(await_entry);
     assert_eq!(outcome(test_cluster[2].propose("first".into())), Ok(1));

@@ -220,7 +220,8 @@ fn repeated_repair_backs_off() {
     let repairer = Repairer::new(hosts.data(3));
     let mut file = repairer.member_file().unwrap().unwrap();
     (0..99).for_each(|_| file.begin_repair("a test".into(), now, Some("corrupt/0".into())));
-    let (identity, members) = (file.identity, file.members.clone());
+    let identity = file.identity;
+    let members = file.members.clone();
     MemberFileWriter::new(repairer, identity, Some(file)).update(members, now);
 
     let third = hosts

@@ -82,7 +82,8 @@ fn members_restored_from_different_states_reject_each_other() {
     let clusters = backups.map(|(id, backup)| restore(&hosts, id, 3, backup));
     assert_ne!(clusters[0], clusters[2]);
     let [first, second, third] = [1, 2, 3].map(|id| start(&hosts, id));
-    let (by, reason) = (3.into(), JoinRejection::OtherSettings);
+    let by = 3.into();
+    let reason = JoinRejection::OtherSettings;
     await_joining(&first, &JoinError::Rejected { by, reason });
     assert!(!second.started().is_ready() && !third.started().is_ready());
 

@@ -26,9 +26,11 @@ fn commands(replica: &Replica<Journal>) -> Vec<String> {
 #[test]
 fn retry_on_any_replica_returns_original_response() {
     let mut cluster = Journals::new(3);
-    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let leader = cluster.leader();
+    let follower = cluster.follower();
     let mut session = session(cluster.at(follower));
-    let (first, second) = (session.next_request_id(), session.next_request_id());
+    let first = session.next_request_id();
+    let second = session.next_request_id();
     for id in [follower, leader, follower] {
         let answered = response(cluster.at(id).propose_with("first".into(), under(first)));
         assert_eq!(answered, Ok(1));
@@ -58,7 +60,8 @@ fn retry_on_any_replica_returns_original_response() {
 #[test]
 fn durable_state_machine_persists_sessions() {
     let _time = VirtualTime::start();
-    let (log, disk) = (MemoryDisk::new(), Disk::default());
+    let log = MemoryDisk::new();
+    let disk = Disk::default();
     let start = || {
         test_builder::<Counter>(1)
             .members([(1, "")])

@@ -42,7 +42,8 @@ fn dropping_last_handle_does_not_block() {
     let mut cluster = Journals::on_threads(1);
     cluster.kill(1);
     let machine = Journal::default();
-    let (hangs, is_stuck) = (machine.stuck.clone(), machine.is_stuck.clone());
+    let hangs = machine.stuck.clone();
+    let is_stuck = machine.is_stuck.clone();
     hangs.store(true, Ordering::SeqCst);
     cluster.start_with(1, machine, |builder| builder);
     drop(cluster.at(1).propose("stuck".into()));
@@ -85,7 +86,8 @@ fn panic_in_transport_start_reaches_caller() {
 
 #[test]
 fn failed_second_start_leaves_the_running_replica_connected() {
-    let (hub, dir) = (MemoryCluster::new(), Dir::new("second-start"));
+    let hub = MemoryCluster::new();
+    let dir = Dir::new("second-start");
     let start = |id: u64| {
         test_builder(id)
             .members([(1, "a"), (2, "b")])

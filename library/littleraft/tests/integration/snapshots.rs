@@ -77,7 +77,8 @@ fn alone(disk: &MemoryDisk) -> Builder<Counter> {
 #[test]
 fn commands_are_applied_while_snapshot_is_written() {
     let _watchdog = Watchdog::new();
-    let (machine, disk) = (Counter::default(), MemoryDisk::new());
+    let machine = Counter::default();
+    let disk = MemoryDisk::new();
     let builder = alone(&disk).config(test_config(|config| config.snapshot_entries = 10));
     let replica = builder
         .start(crate::common::prepared(machine.clone()))

@@ -63,7 +63,8 @@ fn slow_batches_are_applied_in_order() {
         stuck: Arc::new(true.into()),
         ..Journal::default()
     };
-    let (stuck, is_stuck) = (journal.stuck.clone(), journal.is_stuck.clone());
+    let stuck = journal.stuck.clone();
+    let is_stuck = journal.is_stuck.clone();
     let disk = FaultyDisk::in_memory();
     let gate = disk.gate_appends();
     let replica = test_builder(1)

@@ -133,7 +133,8 @@ fn restore_is_repeated_after_a_crash_before_the_commit() {
 /// On Linux, `/dev/shm` is another file system, to which the state cannot be renamed.
 #[test]
 fn view_survives_a_repair_of_the_state_in_its_own_directory() {
-    let (hosts, mode) = (Hosts::new(), Mode::PerCommand);
+    let hosts = Hosts::new();
+    let mode = Mode::PerCommand;
     let elsewhere = tempfile::tempdir_in("/dev/shm")
         .or_else(|_| tempfile::tempdir())
         .unwrap();

@@ -94,7 +94,8 @@ fn reads_beyond_limit_are_rejected() {
 fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, ReadError>) {
     let test_cluster = Journals::on_threads(0);
     let machine = Journal::default();
-    let (stuck, is_stuck) = (machine.stuck.clone(), machine.is_stuck.clone());
+    let stuck = machine.stuck.clone();
+    let is_stuck = machine.is_stuck.clone();
     let replica = test_builder::<Journal>(1)
         .members([(1, "")])
         .timing(timing())
@@ -320,7 +321,8 @@ impl Cluster for Panicking {
 fn panic_in_send_stops_replica_without_reaching_callers() {
     let _watchdog = crate::common::Watchdog::new();
     let (sent, messages) = channel();
-    let (inbox, armed) = (Arc::new(Mutex::new(None)), Arc::new(AtomicBool::new(false)));
+    let inbox = Arc::new(Mutex::new(None));
+    let armed = Arc::new(AtomicBool::new(false));
     let cluster = Panicking {
         inbox: inbox.clone(),
         armed: armed.clone(),
@@ -403,7 +405,8 @@ fn messages_are_sent_in_order() {
             scope.spawn(|| {
                 for _ in 0..200 {
                     let replica = test_cluster.at(leader);
-                    let (proposed, read) = (replica.propose("x".into()), replica.read(|_| ()));
+                    let proposed = replica.propose("x".into());
+                    let read = replica.read(|_| ());
                     outcome(proposed).expect("proposal should succeed");
                     outcome(read).expect("read should succeed");
                 }
@@ -425,7 +428,8 @@ fn messages_are_sent_in_order() {
 #[test]
 fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
     let (test_cluster, switches) = cluster_with_switches();
-    let (leader, follower) = (test_cluster.leader(), test_cluster.follower());
+    let leader = test_cluster.leader();
+    let follower = test_cluster.follower();
     let (stuck, is_stuck) = &switches[follower as usize - 1];
     // First wait until the leader has appended its internal entries, which are not passed to the
     // state machine.

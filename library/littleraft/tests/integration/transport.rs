@@ -44,7 +44,8 @@ impl Cluster for SharedPort {
 
 #[test]
 fn application_delivers_to_the_inbox_even_after_a_stop() {
-    let (hosts, port) = (Hosts::new(), SharedPort::default());
+    let hosts = Hosts::new();
+    let port = SharedPort::default();
     let start = |id| {
         let replica = hosts.start(hosts.initial(id, 3).cluster(port.clone()));
         port.serve(&replica);
@@ -55,7 +56,8 @@ fn application_delivers_to_the_inbox_even_after_a_stop() {
     [&second, &third].into_iter().for_each(await_healthy);
     assert_eq!(outcome(third.stop()), Ok(()));
 
-    let (inbox, peer) = (third.inbox(), hosts.address(1));
+    let inbox = third.inbox();
+    let peer = hosts.address(1);
     inbox.deliver(Message {
         cluster: third.status().cluster_id,
         from: MemberId::new(1, 1),

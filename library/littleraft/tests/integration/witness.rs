@@ -80,7 +80,8 @@ fn cluster_with_witness_survives_loss_of_full_replica() {
     let _time = VirtualTime::start();
     let dir = Dir::new("witness");
     let members = members(3);
-    let (first, second) = (full(1, &members, &dir.0), full(2, &members, &dir.0));
+    let first = full(1, &members, &dir.0);
+    let second = full(2, &members, &dir.0);
     let witness_dir = dir.0.join(WITNESS.to_string());
     let start_witness = || await_start(witness(&members, &dir.0)).expect("witness should start");
     let witness = start_witness();
@@ -200,7 +201,8 @@ fn witness_joins_and_leaves() {
 #[test]
 fn witness_cannot_become_leader_or_only_voter() {
     let three = Three::new();
-    let (leader, witness) = (three.leader(), &three.witness);
+    let leader = three.leader();
+    let witness = &three.witness;
     propose(three.at(leader), 1);
     let id = ReplicaId(WITNESS);
     let to = |id: u64| outcome(three.at(leader).transfer_leadership(Some(ReplicaId(id))));

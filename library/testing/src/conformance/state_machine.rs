@@ -63,7 +63,8 @@ pub fn state_machine<M>(
 where
     M: RawStateMachine<Response: PartialEq + Debug> + PartialEq + Debug,
 {
-    let (mut one, mut other) = (factory(), factory());
+    let mut one = factory();
+    let mut other = factory();
     for (number, command) in commands.into_iter().enumerate() {
         let step = Step::new::<M>(number, &command)?;
         let mut snapshot = snapshot(&one, SNAPSHOT)?;
@@ -118,7 +119,9 @@ where
     };
     let commands = commands.into_iter();
     state_machine(|| create().0, commands.clone())?;
-    let ((mut machine, dir), (mut other, _), (initial, _)) = (create(), create(), create());
+    let (mut machine, dir) = create();
+    let (mut other, _) = create();
+    let (initial, _) = create();
     expect_empty(&initial, true, "a new store")?;
     for (number, command) in commands.enumerate() {
         let step = Step::new::<M>(number, &command)?;

@@ -148,7 +148,8 @@ impl SimDisk {
 
     /// Like [`copy`](Self::copy), for only these files.
     pub fn copy_files(&self, paths: &[&str]) -> Self {
-        let (copy, state) = (Self::default(), self.state());
+        let copy = Self::default();
+        let state = self.state();
         copy.set_mounted(state.is_mounted);
         for path in paths.iter().map(Path::new) {
             if let Some(id) = state.live.get(path) {
@@ -161,7 +162,8 @@ impl SimDisk {
     /// Removes these directories, bypassing fault injection, and returns a disk with their files.
     pub fn detach(&self, directories: &[&str]) -> Self {
         let is_inside = |path: &Path| directories.iter().any(|dir| path.starts_with(dir));
-        let (detached, mut state) = (Self::default(), self.state());
+        let detached = Self::default();
+        let mut state = self.state();
         state.commit_moves(usize::MAX);
         for (path, id) in state.live.iter().filter(|(path, _)| is_inside(path)) {
             detached.insert(path, &state.files[*id].bytes);
@@ -579,7 +581,8 @@ impl DiskFile for SimFile {
         let flush_time = self.disk.state().flush_time;
         thread::sleep(flush_time);
         let mut state = self.disk.state();
-        let (outcome, chance) = (state.begin(), state.operations);
+        let outcome = state.begin();
+        let chance = state.operations;
         let is_dead = state.is_dead;
         let file = &mut state.files[self.id];
         match &outcome {

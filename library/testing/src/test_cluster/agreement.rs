@@ -124,7 +124,9 @@ async fn all<M: RawStateMachine, T, E>(
 /// Describes the progress of a replica, and anything that prevents it.
 fn describe<M: RawStateMachine>(replica: &Replica<M>) -> String {
     let status = replica.status();
-    let (id, applied, committed) = (status.id, status.applied, status.committed);
+    let id = status.id;
+    let applied = status.applied;
+    let committed = status.committed;
     let errors = [
         status.apply_error.map(|error| error.to_string()),
         status.joining.map(|error| error.to_string()),

@@ -148,7 +148,8 @@ impl<M: RawStateMachine> TestCluster<M> {
         let has_majority = |leader: &&Status| {
             let cut = &self.hosts.shared.lock().network.cut;
             let follows = |status: &Status| {
-                let (from, to) = (leader.id.0, status.id.0);
+                let from = leader.id.0;
+                let to = status.id.0;
                 let is_cut = cut.contains(&(from, to)) || cut.contains(&(to, from));
                 (status.leader, status.term) == (Some(leader.id), leader.term)
                     && status.stopped.is_none()

@@ -170,7 +170,8 @@ impl Run {
     fn report(&self, panic: &dyn Any) -> String {
         let message = panic.downcast_ref::<String>().map(String::as_str);
         let message = message.or(panic.downcast_ref::<&str>().copied());
-        let (seed, shared) = (self.seed, &self.hosts.shared);
+        let seed = self.seed;
+        let shared = &self.hosts.shared;
         let events = Vec::from(shared.lock().history.clone()).join("\n");
         let hosts = self.hosts.ids().into_iter().map(|id| self.describe(id));
         let hosts = Vec::from_iter(hosts).join("\n");

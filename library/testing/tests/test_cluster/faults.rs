@@ -38,7 +38,8 @@ async fn handle_of_a_crashed_host_is_stopped() {
 
 #[tokio::test(start_paused = true)]
 async fn crash_loses_only_unsynced_data() {
-    let (intact, lost) = (Rc::new(Cell::new(0)), Rc::new(Cell::new(0)));
+    let intact = Rc::new(Cell::new(0));
+    let lost = Rc::new(Cell::new(0));
     let counts = (intact.clone(), lost.clone());
     let app = App::with(move |builder, disk| {
         if let Ok(file) = disk.open("/own/file".as_ref()) {
@@ -225,7 +226,8 @@ async fn random_faults_lose_no_acknowledged_write() {
         let clients = [(); 3].map(|()| {
             let cluster = cluster.clone();
             tokio::spawn(async move {
-                let (mut acknowledged, mut unknown) = (0, 0);
+                let mut acknowledged = 0;
+                let mut unknown = 0;
                 for _ in 0..100 {
                     match cluster.any().await.propose(1).await {
                         Ok(_) => acknowledged += 1,
@@ -236,7 +238,8 @@ async fn random_faults_lose_no_acknowledged_write() {
                 (acknowledged, unknown)
             })
         });
-        let (mut least, mut most) = (0, 0);
+        let mut least = 0;
+        let mut most = 0;
         for client in clients {
             let (acknowledged, unknown) = client.await.unwrap();
             least += acknowledged;

@@ -32,7 +32,8 @@ fn equivalent_paths_name_the_same_file() -> io::Result<()> {
 
 #[test]
 fn writes_overwrite_and_extend_a_file() -> io::Result<()> {
-    let (disk, name) = (disk_with_file()?, path("dir/file"));
+    let disk = disk_with_file()?;
+    let name = path("dir/file");
     let file = disk.open(name)?;
     file.write_at(b"\0", 1)?;
     file.write_at(b"xy", 3)?;
@@ -48,7 +49,8 @@ fn writes_overwrite_and_extend_a_file() -> io::Result<()> {
 
 #[test]
 fn zero_filled_segment_uses_no_memory() -> io::Result<()> {
-    let (disk, name) = (disk_with_file()?, path("dir/segment"));
+    let disk = disk_with_file()?;
+    let name = path("dir/segment");
     let file = maintenance::reserve(&disk, name, 4 << 20, true)?;
     assert_eq!(file.length()?, 4 << 20);
     assert_eq!(disk.tree().file(name)?.state().data.capacity(), 0);
@@ -57,7 +59,8 @@ fn zero_filled_segment_uses_no_memory() -> io::Result<()> {
 
 #[test]
 fn handle_outlives_the_name_of_its_file() -> io::Result<()> {
-    let (disk, name) = (disk_with_file()?, path("dir/file"));
+    let disk = disk_with_file()?;
+    let name = path("dir/file");
     let file = disk.open(name)?;
     disk.replace_file(name, b"new")?;
     assert!(!file.is_at(name)?);
@@ -103,8 +106,10 @@ fn invalid_rename_is_rejected() -> io::Result<()> {
 
 #[test]
 fn lock_excludes_clones_until_it_is_dropped() -> io::Result<()> {
-    let (disk, name) = (disk_with_file()?, path("dir/lock"));
-    let (lock, clone) = (disk.lock(name)?, disk.clone());
+    let disk = disk_with_file()?;
+    let name = path("dir/lock");
+    let lock = disk.lock(name)?;
+    let clone = disk.clone();
     assert_eq!(error_kind(clone.lock(name)), Some(ErrorKind::WouldBlock));
     drop(lock);
     clone.lock(name).map(drop)

@@ -78,7 +78,8 @@ impl Tree {
     }
 
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
-        let (from, to) = (normalize(from)?, normalize(to)?);
+        let from = normalize(from)?;
+        let to = normalize(to)?;
         let source = self.node(&from)?;
         if from == to {
             return Ok(());

@@ -251,7 +251,8 @@ impl SnapshotStore {
     /// Returns [`SnapshotError::Missing`] if it does not exist, [`SnapshotError::Unusable`] if it
     /// is corrupt, and another error if I/O fails.
     pub fn at(&self, position: LogId) -> Result<SnapshotReader, SnapshotError> {
-        let (dir, log_base) = (self.dir.clone(), position);
+        let dir = self.dir.clone();
+        let log_base = position;
         if !self.list()?.contains(&position) {
             return Err(SnapshotError::Missing { dir, log_base });
         }
@@ -466,7 +467,8 @@ impl SnapshotWriter {
     }
 
     fn end(&mut self) -> Result<(), SnapshotError> {
-        let (length, checksum) = (self.length, self.checksum);
+        let length = self.length;
+        let checksum = self.checksum;
         self.buffer.put(Trailer { length, checksum }.to_record());
         self.write_out()
     }

@@ -58,7 +58,8 @@ fn compact(disk: &TestDisk, index: u64, term: u64) -> Result<bool, OpenError> {
 #[test]
 fn vote_and_later_entries_are_never_lost() {
     let (intact, expected) = closed_log();
-    let (mut dropped, mut rejected) = (0, 0);
+    let mut dropped = 0;
+    let mut rejected = 0;
     for path in intact
         .paths()
         .iter()

@@ -332,10 +332,8 @@ fn batch_from_a_diverged_copy_does_not_continue_the_chain() {
         disk
     };
     let path = PathBuf::from(DIR).join("0000000000000001.wal");
-    let (one, other) = (
-        live(&[write(2, 1, 1)]),
-        live(&[write(2, 1, 2), write(3, 1, 2)]),
-    );
+    let one = live(&[write(2, 1, 1)]);
+    let other = live(&[write(2, 1, 2), write(3, 1, 2)]);
     let mut pieced = one.bytes(&path);
     let end = pieced
         .iter()

@@ -20,7 +20,8 @@ fn append_is_one_write_and_one_sync_even_in_a_new_segment() {
     for index in 1..60 {
         wal.maintenance().expect("upkeep");
         disk.take_ops();
-        let (one, two) = (write(2 * index - 1, 1, 1), write(2 * index, 1, 1));
+        let one = write(2 * index - 1, 1, 1);
+        let two = write(2 * index, 1, 1);
         wal.append(&[&one, &two]).expect("appends");
         let ops = disk.take_ops();
         let [Op::Write(written, offset, _), Op::Sync(flushed)] = &ops[..] else {

@@ -61,7 +61,8 @@ fn set_identity_is_atomic_under_a_crash_at_any_point() {
     let (disk, mut wal) = joining();
     let before = disk.written();
     wal.set_identity(&identity(), &[]).expect("stores");
-    let (steps, bytes) = (disk.take_ops().len(), disk.written() - before);
+    let steps = disk.take_ops().len();
+    let bytes = disk.written() - before;
     assert!(steps >= 4 && bytes > 24, "{steps} steps, {bytes} bytes");
     check_crashes(&disk, &[identity()], "after completion");
     for at in 0..steps {
@@ -84,7 +85,8 @@ fn set_identity_is_atomic_under_a_crash_at_any_point() {
 /// of repairing it.
 #[test]
 fn log_without_an_identity_file_is_corrupt() {
-    let (disk, dir) = (Arc::new(TestDisk::default()), Path::new(DIR));
+    let disk = Arc::new(TestDisk::default());
+    let dir = Path::new(DIR);
     assert!(matches!(Wal::identity(&*disk, dir), Ok(None)));
     open(&disk).expect("opens");
     crate::Disk::remove(&*disk, &dir.join("identity")).expect("removes");
@@ -96,10 +98,8 @@ fn log_without_an_identity_file_is_corrupt() {
 /// Corruption would start a repair, which moves the data aside.
 #[test]
 fn older_format_is_not_corruption() {
-    let (disk, path) = (
-        Arc::new(TestDisk::default()),
-        Path::new(DIR).join("identity"),
-    );
+    let disk = Arc::new(TestDisk::default());
+    let path = Path::new(DIR).join("identity");
     open(&disk).expect("opens");
     let version_8 = [&b"LRIDENT\n\x08\0\0\0"[..], &[7; 29]].concat();
     disk.set_bytes(&path, version_8);

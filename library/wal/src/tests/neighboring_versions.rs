@@ -62,7 +62,8 @@ fn batches(disk: &TestDisk) -> Vec<Batch> {
     paths.sort();
     let mut batches = Vec::new();
     for path in paths {
-        let (bytes, mut end) = (Bytes::from(disk.bytes(&path)), HEADER_BYTES);
+        let bytes = Bytes::from(disk.bytes(&path));
+        let mut end = HEADER_BYTES;
         while let Ok(header) = BatchHeader::from_record(&bytes[end..]) {
             let body = bytes
                 .slice(end + HEADER_BYTES..)
@@ -93,7 +94,8 @@ fn append_as_next_version(disk: &TestDisk, write: &Write) -> PathBuf {
     for entry in write.entries.iter() {
         let mut next = NextEntry::from_bytes(entry.to_bytes()).expect("decodes");
         next.note = Some(NOTE.into());
-        let (encoded, note) = (next.to_bytes(), next.note.to_bytes());
+        let encoded = next.to_bytes();
+        let note = next.note.to_bytes();
         let before_payload = &encoded[..encoded.len() - note.len() - next.payload.len()];
         batch.put_u32_le(encoded.len() as u32);
         batch.put_u32_le(crc32c::crc32c(&[before_payload, &note].concat()));
@@ -117,7 +119,8 @@ fn read_as_next_version(disk: &TestDisk) -> Vec<(u64, Option<String>)> {
         while !body.is_empty() {
             let header: NextWriteHeader = Codec::decode(&mut body).expect("decodes");
             for _ in 0..header.entry_count {
-                let (length, _checksum) = (body.get_u32_le(), body.get_u32_le());
+                let length = body.get_u32_le();
+                let _checksum = body.get_u32_le();
                 let entry = NextEntry::from_bytes(body.split_to(length as usize)).expect("decodes");
                 entries.push((entry.position.index, entry.note));
             }

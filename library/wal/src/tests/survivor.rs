@@ -240,7 +240,8 @@ fn corruption_does_not_undo_a_recovery() {
         let intact = disk.bytes(&path);
         let used = intact.iter().rposition(|byte| *byte != 0).unwrap_or(0);
         for at in 0..=used {
-            let (image, mut bytes) = (disk.after_kill(), intact.clone());
+            let image = disk.after_kill();
+            let mut bytes = intact.clone();
             bytes[at] ^= 0x55;
             image.set_bytes(&path, bytes);
             if let Ok((_, found)) = open(&image) {

@@ -21,7 +21,8 @@ fn every_link_is_defined_for_the_repository_and_for_rustdoc() {
     let redirects = read(format!("{GUIDES}/rustdoc-links.txt"));
     let redirects: BTreeMap<&str, &str> = link_definitions(&redirects).collect();
     for path in files(GUIDES, "md") {
-        let (guide, name) = (read(&path), path.display());
+        let guide = read(&path);
+        let name = path.display();
         let prose: String = guide.split("```").step_by(2).collect();
         for inline in prose.split("](").skip(1) {
             let works_everywhere = inline.starts_with('#') || inline.starts_with("https://");

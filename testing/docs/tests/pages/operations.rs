@@ -141,7 +141,8 @@ fn every_fatal_error_is_documented() {
 
 #[test]
 fn every_documented_message_exists() {
-    let (document, sources) = (read(ERROR_REFERENCE), server_sources());
+    let document = read(ERROR_REFERENCE);
+    let sources = server_sources();
     let missing: Vec<&str> = document
         .lines()
         .filter_map(|line| line.strip_prefix("| `"))

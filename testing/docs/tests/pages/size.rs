@@ -47,7 +47,8 @@ fn size(dir: &str) -> String {
 
 #[test]
 fn readmes_state_the_library_and_core_sizes_to_the_nearest_100_lines() {
-    let (library, core) = (size("library"), size("library/core"));
+    let library = size("library");
+    let core = size("library/core");
     for (readme, claim) in [
         (
             "README.md",

@@ -203,7 +203,8 @@ fn fix_segment(bytes: &mut [u8]) {
     const HEADER: usize = 96;
     type BatchHeader = (Identity, u64, (u64, u32), u32, u32);
     fix_record(bytes);
-    let (mut at, mut previous) = (HEADER, None);
+    let mut at = HEADER;
+    let mut previous = None;
     while let Some((header, rest)) = bytes
         .get_mut(at..)
         .and_then(|batch| batch.split_at_mut_checked(HEADER))

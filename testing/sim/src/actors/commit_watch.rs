@@ -16,12 +16,14 @@ pub(super) fn is_commit_overdue(world: &World<'_, impl Simulated>) -> bool {
 /// Checks that a cluster that has committed a command since the latest fault keeps committing,
 /// whichever repairs start or finish in the meantime.
 pub(crate) fn check_commit_pause(world: &mut World<'_, impl Simulated>) {
-    let (now, limit) = (world.now, PAUSE_MAX * world.election_nanos());
+    let now = world.now;
+    let limit = PAUSE_MAX * world.election_nanos();
     let detection = 2 * world.election_nanos();
     let Some(disks) = world.disks.as_mut().filter(|_| world.faults.are_active) else {
         return;
     };
-    let (watch, committed) = (&mut disks.watch, world.checks.committed());
+    let watch = &mut disks.watch;
+    let committed = world.checks.committed();
     match watch.latest {
         // Until the leader has detected a fault, it may still promote a failed learner.
         _ if now < watch.fault_at + detection => watch.appended = watch.appended.max(committed),

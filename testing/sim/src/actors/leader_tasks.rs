@@ -23,11 +23,13 @@ pub(crate) fn run_leader_tasks<M: Simulated>(world: &mut World<'_, M>) {
         .filter(|id| !world.hosts[id].setup.is_witness);
     for id in running.collect::<Vec<_>>() {
         let running = world.member(id);
-        let (progress, known) = (running.progress(), running.leader_tasks.take());
+        let progress = running.progress();
+        let known = running.leader_tasks.take();
         if progress.state != State::Leader {
             continue;
         }
-        let (term, time) = (progress.term, world.cluster_time(id));
+        let term = progress.term;
+        let time = world.cluster_time(id);
         let tasks = match known.filter(|tasks| tasks.term() == term) {
             Some(mut tasks) => {
                 tasks.poll(time);

@@ -75,7 +75,8 @@ impl Changes {
         if let Some(write) = step.write {
             self.written(step, log, write, committed)?;
         }
-        let (theirs, ours) = (step.raft.membership(), log.membership());
+        let theirs = step.raft.membership();
+        let ours = log.membership();
         ensure(theirs == ours, "effective membership", || {
             let id = step.id;
             format!("{id} uses {theirs:?}, but the last membership in its log is {ours:?}")
@@ -123,7 +124,8 @@ impl Changes {
     }
 
     fn check_base(&self, step: &Step<'_>, base: &SnapshotMeta) -> Result<(), Violation> {
-        let (index, theirs) = (base.position.index, &base.membership);
+        let index = base.position.index;
+        let theirs = &base.membership;
         let known = self.committed.range(..=index).next_back();
         let known = known.map(|(_, membership)| membership);
         ensure(known == Some(theirs), "snapshot membership", || {

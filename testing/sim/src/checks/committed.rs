@@ -65,7 +65,9 @@ impl Committed {
                 holds || known_in >= raft.term(),
                 "leader completeness",
                 || {
-                    let (id, leads, there) = (step.id, raft.term(), raft.term_at(index));
+                    let id = step.id;
+                    let leads = raft.term();
+                    let there = raft.term_at(index);
                     format!(
                         "{id} is leader of term {leads} but lacks {index}@{term}, committed in \
                          term {known_in} (its term at that index: {there:?})",
@@ -82,7 +84,8 @@ impl Committed {
         step: &Step<'_>,
         incarnation: u64,
     ) -> Result<Vec<LogId>, Violation> {
-        let (id, raft) = (step.id, step.raft);
+        let id = step.id;
+        let raft = step.raft;
         let seen = self.seen.entry((id, incarnation)).or_default();
         let from = (*seen + 1).max(raft.base().index);
         ensure(raft.committed() >= *seen, "committed", || {

@@ -134,7 +134,8 @@ impl CoveragePoints {
     }
 
     pub(super) fn stepped(&mut self, step: &Step<'_>) {
-        let (id, raft) = (step.id, step.raft);
+        let id = step.id;
+        let raft = step.raft;
         let before = self.seen.get(&id).copied().unwrap_or_default();
         for message in step.sends {
             match &message.body {
@@ -154,7 +155,8 @@ impl CoveragePoints {
                 _ => {}
             }
         }
-        let (term, state) = (raft.term(), raft.state());
+        let term = raft.term();
+        let state = raft.state();
         let is_deposed = before.state == Some(State::Leader) && state != State::Leader;
         self.add(
             is_deposed && term == before.term,

@@ -46,7 +46,8 @@ impl Checks {
     /// §5.4.1).
     fn is_electable(&self, candidate: &ReplicaModel) -> bool {
         let log = candidate.durable.log();
-        let (members, last) = (log.membership().clone(), log.last());
+        let members = log.membership().clone();
+        let last = log.last();
         drop(log);
         let grants = |id| {
             let voter = self.model(id);

@@ -38,7 +38,8 @@ impl Election {
         if step.raft.state() != State::Leader {
             return self.check_followed(step).map(|()| false);
         }
-        let (term, us) = (step.raft.term(), (known.id, known.incarnation));
+        let term = step.raft.term();
+        let us = (known.id, known.incarnation);
         let before = self.leaders.insert(term, us);
         ensure(
             before.is_none_or(|before| before == us),
@@ -65,7 +66,8 @@ impl Election {
     }
 
     fn check_votes(&self, step: &Step<'_>) -> Result<(), Violation> {
-        let (id, term) = (step.raft.config().id, step.raft.term());
+        let id = step.raft.config().id;
+        let term = step.raft.term();
         let votes = |voter| voter == id || self.votes.contains(&(term, voter, id));
         let is_elected = has_quorum(step.raft.membership(), votes);
         ensure(is_elected, "election quorum", || {

@@ -146,7 +146,8 @@ impl LogImage {
 impl fmt::Display for LogImage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { hard, base, .. } = self;
-        let (from, last) = (base.position, self.last());
+        let from = base.position;
+        let last = self.last();
         write!(
             f,
             "{hard:?} and the entries after {from} up to {last}, with terms "

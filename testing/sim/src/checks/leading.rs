@@ -89,7 +89,8 @@ impl Leading {
             self.leaderships.remove(&step.id);
             return Ok(());
         }
-        let (term, incarnation) = (step.raft.term(), known.incarnation);
+        let term = step.raft.term();
+        let incarnation = known.incarnation;
         let leadership = self.leaderships.entry(step.id).or_insert(Leadership {
             term,
             incarnation,
@@ -182,7 +183,8 @@ impl Leadership {
         let is_in_contact = |id| id == known.id || self.peer(id).is_some_and(has_answered);
         let has_contact = has_quorum(step.raft.membership(), is_in_contact);
         ensure(has_contact || !is_awake, "contact", || {
-            let (id, millis) = (step.id, limit / MILLI);
+            let id = step.id;
+            let millis = limit / MILLI;
             format!("{id} is still leader after {millis} ms without replies from a quorum")
         })
     }

@@ -80,7 +80,8 @@ impl Matching {
         let times = before.into_iter().chain(entries.map(|entry| entry.time));
         let leads = step.raft.state() == State::Leader;
         ensure(!leads || times.is_sorted(), "times", || {
-            let (id, index) = (step.id, write.entries[0].position.index);
+            let id = step.id;
+            let index = write.entries[0].position.index;
             format!("timestamps decrease in the entries of {id} starting at {index}")
         })
     }
@@ -94,7 +95,8 @@ impl Matching {
 
 /// Checks that the core's in-memory terms match the entries that it has written.
 pub(super) fn check_whole(step: &Step<'_>, log: &LogImage) -> Result<(), Violation> {
-    let (raft, last) = (step.raft, log.last());
+    let raft = step.raft;
+    let last = log.last();
     let first = raft.base().index.max(log.base.position.index);
     let differs = (first..=last.index).find(|&index| log.term_at(index) != raft.term_at(index));
     ensure(

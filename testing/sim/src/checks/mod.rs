@@ -106,7 +106,8 @@ impl Checks {
 
     /// Records that a replica has started from the log on its disk.
     pub(crate) fn started(&mut self, raft: &Raft, incarnation: u64, durable: &Durable) {
-        let (id, log) = (raft.config().id, durable.log().clone());
+        let id = raft.config().id;
+        let log = durable.log().clone();
         if self.replicas.is_empty() {
             self.committed.begin_with(log.last());
         }

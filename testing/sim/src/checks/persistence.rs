@@ -12,7 +12,8 @@ use crate::report::{Violation, ensure};
 pub(super) fn check(sends: &[Message], disk: &LogImage) -> Result<(), Violation> {
     let broken = sends.iter().find(|message| !is_kept(disk, message));
     ensure(broken.is_none(), "persist before reply", || {
-        let (hard, last) = (disk.hard, disk.last());
+        let hard = disk.hard;
+        let last = disk.last();
         format!(
             "{broken:?} was sent before the state it depends on was durable: the disk had \
              only {hard:?} and a log up to {last}"

@@ -64,7 +64,8 @@ impl ExpectedContent {
     /// A starting replica may reset its log to a snapshot, but only if the snapshot covers an entry
     /// that is missing from the log.
     pub(super) fn take_difference(&mut self, log: &LogImage) -> Option<String> {
-        let (found, base) = (&self.found, log.base.position);
+        let found = &self.found;
+        let base = log.base.position;
         let is_dropped = found.term_at(base.index) == Some(base.term) && !log.continues(found);
         let dropped = is_dropped.then(|| format!("startup found {found}, but kept only {log}"));
         self.difference.take().or(dropped)

@@ -54,7 +54,8 @@ pub(super) fn check_order(submissions: &BTreeMap<u64, Submission>, ledger: &mut 
             .insert(submission.incarnation, (tag, at))
             .filter(|(_, earlier_at)| *earlier_at > at)
         {
-            let (first, second) = (ledger.show(before), ledger.show(tag));
+            let first = ledger.show(before);
+            let second = ledger.show(tag);
             let text = format!(
                 "{} received {first} before {second}, but they were applied in reverse order",
                 submission.incarnation

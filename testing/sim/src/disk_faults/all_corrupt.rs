@@ -19,7 +19,8 @@ pub(super) fn corrupt_all_members(world: &mut World<'_, impl Simulated>) -> Resu
     let mut saved = Vec::new();
     for id in Vec::from_iter(world.hosts.keys().copied()) {
         stop_host(world, id);
-        let (disk, volume) = (world.hosts[&id].disk.clone(), world.volume(id).clone());
+        let disk = world.hosts[&id].disk.clone();
+        let volume = world.volume(id).clone();
         saved.push((id, volume, disk.detach(&[MANIFEST]), finished_files(&disk)));
         world.volume(id).is_corrupt = true;
         world.restart_later(id);

@@ -18,7 +18,8 @@ use crate::world::World;
 
 /// Returns `false` if the cluster has lost its quorum of disks.
 pub(super) fn disturb_bootstrap(world: &mut World<'_, impl Simulated>) -> Result<bool, Violation> {
-    let (calm, mut faults) = (world.environment, Vec::new());
+    let calm = world.environment;
+    let mut faults = Vec::new();
     world.environment = calm.with_loss();
     world.faults.allowed.0.push(Fault::Loss);
     if world.random.chance(200) {

@@ -70,7 +70,8 @@ pub(super) fn await_repairs(world: &mut World<'_, impl Simulated>) -> Result<boo
 /// Wipes the hosts that have the data of another cluster or cannot repair themselves.
 fn wipe_stuck_hosts(world: &mut World<'_, impl Simulated>) {
     for id in world.hosts.keys().copied().collect::<Vec<_>>() {
-        let (host, members) = (&world.hosts[&id], world.checks.members());
+        let host = &world.hosts[&id];
+        let members = world.checks.members();
         // A state from before a recovery names the former cluster.
         let joiner = host.process.as_ref().filter(|_| host.is_joining());
         let state = joiner.and_then(|process| process.cluster_of_state);

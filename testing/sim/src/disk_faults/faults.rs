@@ -188,7 +188,8 @@ fn swap_volumes(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
     world.log_event(format!("{id} and {other} swap their volumes"));
     stop_host(world, id);
     stop_host(world, other);
-    let (first, second) = (take_volume(world, id), take_volume(world, other));
+    let first = take_volume(world, id);
+    let second = take_volume(world, other);
     mount(world, id, second);
     mount(world, other, first);
     world.restart_later(other);

@@ -171,7 +171,8 @@ fn interrupt_rejoin(world: &mut World<'_, impl Simulated>, id: u64) -> Result<()
     world.start(id);
     let delay = world.random.below(2 * world.election_nanos());
     run_for(world, delay)?;
-    let (host, members) = (&world.hosts[&id], world.checks.members());
+    let host = &world.hosts[&id];
+    let members = world.checks.members();
     let is_replacement = |own| members.contains(own) && !members.votes(own);
     let what = match host.member_id() {
         _ if host.repair.is_some() => "disk fault on a repairing replica",

@@ -24,7 +24,8 @@ pub(crate) fn commit_again(
     let before = world.clients.counts.applied;
     // Growing logs extend the wait, but they may grow forever without a commit.
     let deadline = world.now + 300 * SECOND;
-    let (mut since, mut length) = (world.now, 0);
+    let mut since = world.now;
+    let mut length = 0;
     while world.clients.counts.applied == before {
         let shortest = shortest_log(world, healthy);
         if shortest > length {
@@ -62,7 +63,8 @@ pub(super) fn commit_without(
     id: u64,
     others: &[u64],
 ) -> Result<(), Violation> {
-    let (before, until) = (world.clients.counts.applied, world.now + WITHOUT_NANOS);
+    let before = world.clients.counts.applied;
+    let until = world.now + WITHOUT_NANOS;
     while world.clients.counts.applied == before {
         if world.now > until {
             let text = format!("{others:?} cannot commit without {id}");
@@ -82,7 +84,8 @@ pub(super) fn commit_through(
     world: &mut World<'_, impl Simulated>,
     ids: &[u64],
 ) -> Result<bool, Violation> {
-    let (before, until) = (world.clients.counts.applied, world.now + PATIENCE);
+    let before = world.clients.counts.applied;
+    let until = world.now + PATIENCE;
     while world.clients.counts.applied == before && world.now < until {
         ids.iter().for_each(|id| world.request_command(*id));
         run_for(world, 20 * MILLI)?;

@@ -31,7 +31,8 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     if kinds.is_empty() || remaining.is_empty() {
         return Ok(());
     }
-    let (before, kind) = (world.clients.counts, world.random.pick(&kinds));
+    let before = world.clients.counts;
+    let kind = world.random.pick(&kinds);
     submit_commands(world, &remaining)?;
     world.log_event(format!("{kind:?} at the leader {leader}"));
     world.inject_lasting_fault(leader, kind);

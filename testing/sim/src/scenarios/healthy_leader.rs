@@ -28,7 +28,8 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     spared.retain(|id| *id != leader && world.checks.are_enough(|other| other != *id));
     let mut away = None;
     if !kinds.is_empty() && !spared.is_empty() {
-        let (id, kind) = (world.random.pick(&spared), world.random.pick(&kinds));
+        let id = world.random.pick(&spared);
+        let kind = world.random.pick(&kinds);
         world.log_event(format!("{kind:?} at {id} while {leader} is leader"));
         world.inject_lasting_fault(id, kind);
         away = Some(id);

@@ -20,7 +20,8 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         return Ok(());
     };
     let members = world.shuffle(world.members());
-    let (failed, contact) = (members[0], members[1]);
+    let failed = members[0];
+    let contact = members[1];
     let kind = world
         .random
         .pick(&[Fault::Kill, Fault::Pause, Fault::HungDisk, Fault::Isolated]);

@@ -77,6 +77,7 @@ fn is_replaceable(world: &World<'_, impl Simulated>, id: u64) -> bool {
 
 /// Returns whether the promotion of the host's current data directory is complete.
 fn has_vote(world: &World<'_, impl Simulated>, id: u64) -> bool {
-    let (members, own) = (world.checks.members(), world.hosts[&id].member_id());
+    let members = world.checks.members();
+    let own = world.hosts[&id].member_id();
     !members.is_joint() && own.is_some_and(|own| members.votes(own))
 }

@@ -22,7 +22,8 @@ pub(super) fn serve_all(world: &mut World<'_, impl Simulated>) -> Result<(), Vio
     if members.is_empty() {
         return Ok(());
     }
-    let (before, data_loss) = (world.clients.counts, world.faults.data_loss.clone());
+    let before = world.clients.counts;
+    let data_loss = world.faults.data_loss.clone();
     for _ in 0..COMMANDS {
         let id = world.random.pick(&members);
         world.request_command(id);

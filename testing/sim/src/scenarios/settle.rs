@@ -46,7 +46,8 @@ pub(super) fn unsettled(world: &World<'_, impl Simulated>) -> String {
         return format!("replica {id} has not been repaired: {error}");
     }
     if !world.clients.open.is_empty() || !world.operator.changes.is_empty() {
-        let (operations, changes) = (world.clients.open.len(), world.operator.changes.len());
+        let operations = world.clients.open.len();
+        let changes = world.operator.changes.len();
         return format!(
             "{operations} operations and {changes} membership changes are still pending"
         );
@@ -86,7 +87,8 @@ pub(super) fn unsettled(world: &World<'_, impl Simulated>) -> String {
     if let Some(id) = preferred(world) {
         return format!("replica {id} has a higher priority than the leader");
     }
-    let (last, term) = (leader.last, leader.term);
+    let last = leader.last;
+    let term = leader.term;
     let lags = all
         .iter()
         .find(|(progress, applied)| *applied != last || progress.term != term);

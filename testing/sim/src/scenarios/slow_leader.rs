@@ -73,7 +73,8 @@ fn check_no_election(
     world: &mut World<'_, impl Simulated>,
     duration: u64,
 ) -> Result<(), Violation> {
-    let (elections, until) = (world.leaders.len(), world.now + duration);
+    let elections = world.leaders.len();
+    let until = world.now + duration;
     while world.now < until {
         write_and_wait(world)?;
         world.ensure(world.leaders.len() == elections, "leader stability", || {

@@ -31,10 +31,8 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         members.retain(|id| *id != leader);
         return fail_over_slowly(world, leader, &members, limits);
     }
-    let (elections, bytes) = (
-        world.leaders.len(),
-        world.random.pick(&[1 << 10, 32 << 10, 256 << 10]),
-    );
+    let elections = world.leaders.len();
+    let bytes = world.random.pick(&[1 << 10, 32 << 10, 256 << 10]);
     commit_in_time(world, &members, limits, bytes)?;
     world.reach("large command committed on slow links");
     // A queue that fills at once looks like a failure if it exceeds the timeout.
@@ -105,7 +103,8 @@ fn commit_in_time(
     bytes: usize,
 ) -> Result<(), Violation> {
     let limit = 30 * timeout_for(world, limits) + 10 * limits.transfer_time(bytes) + SECOND;
-    let (before, until) = (world.clients.counts.applied, world.now + limit);
+    let before = world.clients.counts.applied;
+    let until = world.now + limit;
     world.clients.padding = bytes;
     while world.clients.counts.applied == before {
         world.ensure(world.now < until, "liveness on slow links", || {

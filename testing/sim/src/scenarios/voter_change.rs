@@ -20,7 +20,8 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     };
     let mut members = world.members();
     let followers = Vec::from_iter(members.iter().copied().filter(|id| *id != leader));
-    let (failed, removed) = (world.random.pick(&followers), world.random.pick(&members));
+    let failed = world.random.pick(&followers);
+    let removed = world.random.pick(&members);
     let kind = world.random.pick(&[
         Fault::Kill,
         Fault::Pause,

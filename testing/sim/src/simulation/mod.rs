@@ -62,7 +62,8 @@ impl fmt::Display for Failed {
         let Options {
             faults, fault_ms, ..
         } = &self.options;
-        let (seed, seconds) = (self.seed, self.virtual_nanos as f64 / 1e9);
+        let seed = self.seed;
+        let seconds = self.virtual_nanos as f64 / 1e9;
         write!(
             f,
             "seed {seed}, after {seconds:.3} s: {}: {}",

@@ -39,14 +39,18 @@ pub(super) fn wanted() -> Option<(u64, Options)> {
 
 fn encode(seed: u64, options: &Options) -> String {
     let (low, high) = options.replicas.unwrap_or((0, 0));
-    let (faults, fault_ms) = (&options.faults, options.fault_ms);
+    let faults = &options.faults;
+    let fault_ms = options.fault_ms;
     format!("{seed}:{fault_ms}:{low}:{high}:{faults}")
 }
 
 fn decode(run: &str) -> Option<(u64, Options)> {
     let mut parts = run.splitn(5, ':');
     let mut number = || parts.next()?.parse().ok();
-    let (seed, fault_ms, low, high) = (number()?, number()?, number()?, number()?);
+    let seed = number()?;
+    let fault_ms = number()?;
+    let low = number()?;
+    let high = number()?;
     let options = Options {
         replicas: (low > 0).then_some((low, high)),
         faults: parts.next()?.parse().ok()?,

@@ -82,8 +82,10 @@ impl Ledger {
     pub(crate) fn record(&mut self, place: LogIndex, new: Applied) {
         if let Some((at, known)) = self.applied.get(&place) {
             if let Some(what) = known.contradicts(&new) {
-                let (first, second) = (seconds(*at), seconds(self.now));
-                let (known, new) = (known.by, new.by);
+                let first = seconds(*at);
+                let second = seconds(self.now);
+                let known = known.by;
+                let new = new.by;
                 let text = format!(
                     "{what}, at index {}: {known} applied it at {first}, and {new} at {second}",
                     place
@@ -93,8 +95,10 @@ impl Ledger {
             return;
         }
         if let Some(before) = self.places.insert(new.tag, place) {
-            let (command, by) = (readable(&new.command), new.by);
-            let (before, again) = (before, place);
+            let command = readable(&new.command);
+            let by = new.by;
+            let before = before;
+            let again = place;
             let text = format!("{by} applied {command} at {before}, and again at {again}");
             self.violate("exactly once", text);
         }
@@ -183,13 +187,15 @@ impl Ledger {
 
 impl Applied {
     fn contradicts(&self, new: &Self) -> Option<String> {
-        let (ours, theirs) = (readable(&self.command), readable(&new.command));
+        let ours = readable(&self.command);
+        let theirs = readable(&new.command);
         let cause = "the state machine is not deterministic, or its snapshot is incomplete";
         if self.tag != new.tag {
             return Some(format!("two replicas applied {ours} and {theirs}"));
         }
         if self.response != new.response {
-            let (first, second) = (&self.response, &new.response);
+            let first = &self.response;
+            let second = &new.response;
             return Some(format!(
                 "two replicas responded to {ours} with {first} and {second} ({cause})"
             ));

@@ -199,8 +199,10 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
     const RESPONSE_ENCODING: Option<Encoding<M::Response>> = M::RESPONSE_ENCODING;
 
     fn apply(&mut self, mut command: Bytes, context: &Context) -> io::Result<M::Response> {
-        let (place, term) = (context.index, context.term);
-        let (tag, length) = (command.get_u64_le(), command.get_u32_le());
+        let place = context.index;
+        let term = context.term;
+        let tag = command.get_u64_le();
+        let length = command.get_u32_le();
         command.truncate(length as usize);
         if tag == FOREIGN_TAG {
             let command = (M::COMMAND_ENCODING.decode)(&command)?;
@@ -256,7 +258,8 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
     }
 
     fn on_timer(&mut self, context: &Context) {
-        let (index, before) = (context.index, self.machine().digest());
+        let index = context.index;
+        let before = self.machine().digest();
         let mut ledger = self.ledger.open();
         if self
             .next_deadline()

@@ -24,7 +24,8 @@ impl<M: Simulated> World<'_, M> {
         let count = self.initial_members.len() as u64;
         let caller = self.random.between(1, count);
         for id in 1..=count {
-            let (members, also_calls) = (self.bootstrap.members, self.random.chance(500));
+            let members = self.bootstrap.members;
+            let also_calls = self.random.chance(500);
             let setup = &mut self.host(id).setup;
             setup.initializes =
                 members == Members::AlwaysInitialized && (id == caller || also_calls);
@@ -117,7 +118,8 @@ impl<M: Simulated> World<'_, M> {
         let members = self.initial_members.iter();
         let members = members.map(|member| (member.id, &member.address));
         let restoration = Restoration::new(id, members, backup).cluster_token(TOKEN);
-        let (mut machine, (position, library)) = (self.preloaded(id), restoration.machine_at());
+        let mut machine = self.preloaded(id);
+        let (position, library) = restoration.machine_at();
         let stored = Probe::commit(&mut machine, position, &library);
         stored
             .and_then(|()| Probe::sync(&mut machine))

@@ -86,10 +86,8 @@ impl<M: Simulated> World<'_, M> {
     }
 
     pub(crate) fn new_joiner(&mut self, contact: u64) -> u64 {
-        let (id, is_witness) = (
-            self.hosts.len() as u64 + 1,
-            self.settings.is_next_a_witness(),
-        );
+        let id = self.hosts.len() as u64 + 1;
+        let is_witness = self.settings.is_next_a_witness();
         self.add_replica(id, is_witness);
         let setup = &mut self.host(id).setup;
         (setup.mode, setup.join_at) = (Mode::Join, vec![contact]);
@@ -107,9 +105,11 @@ impl<M: Simulated> World<'_, M> {
         let host = &self.hosts[&id];
         let executor = Executor::new(self.random.next(), time(self.now, host));
         let recorder = Recorder::default();
-        let (observer, durable) = (recorder.clone(), host.durable.clone());
+        let observer = recorder.clone();
+        let durable = host.durable.clone();
         let runtime = executor.host(move |observation| observer.observe(observation, &durable));
-        let (tuning, repairer) = (self.tuning(id), self.repairer(id));
+        let tuning = self.tuning(id);
+        let repairer = self.repairer(id);
         let (machines, opened) = channel();
         let mut applied_index: Option<AppliedIndex> = None;
         let replica = if host.setup.is_witness {
@@ -119,7 +119,8 @@ impl<M: Simulated> World<'_, M> {
                 .map(AnyReplica::Witness)
         } else {
             let builder = self.builder(id).cluster(recorder.clone());
-            let (status, recorder) = (builder.status_reader(), recorder.clone());
+            let status = builder.status_reader();
+            let recorder = recorder.clone();
             applied_index = Some(Arc::new(move || {
                 let applied = status().map_or(0, |status| status.applied);
                 recorder.push(Record::Read(applied));
@@ -202,7 +203,8 @@ impl<M: Simulated> World<'_, M> {
 
     /// Returns a builder that lacks only the transport.
     fn builder<N: RawStateMachine>(&self, id: u64) -> Builder<N> {
-        let (host, address) = (&self.hosts[&id], self.addresses.address_of(id));
+        let host = &self.hosts[&id];
+        let address = self.addresses.address_of(id);
         let mut builder = Replica::builder(id)
             .address(&address)
             .disk(host.disk.clone())
@@ -234,7 +236,8 @@ impl<M: Simulated> World<'_, M> {
     }
 
     fn tuning(&self, id: u64) -> Tuning {
-        let (setup, environment) = (&self.hosts[&id].setup, self.environment);
+        let setup = &self.hosts[&id].setup;
+        let environment = self.environment;
         Tuning {
             raft: Box::new(move |config| environment.limit(config)),
             wal: Some(Options {

@@ -37,7 +37,8 @@ impl<M: Simulated> World<'_, M> {
     }
 
     fn schedule_timer(&mut self, id: u64) {
-        let (clock, process) = (self.hosts[&id].clock, self.process(id));
+        let clock = self.hosts[&id].clock;
+        let process = self.process(id);
         let deadline = process.executor.deadline();
         if let Some(at) = deadline.and_then(|deadline| clock.reaches(deadline))
             && process.wake_at.is_none_or(|scheduled| at < scheduled)
@@ -96,7 +97,8 @@ impl<M: Simulated> World<'_, M> {
         if idle.is_empty() {
             return;
         }
-        let (task, operations) = (self.random.pick(&idle), self.hosts[&id].disk.operations());
+        let task = self.random.pick(&idle);
+        let operations = self.hosts[&id].disk.operations();
         let process = self.process(id);
         if process.executor.poll(task).is_ready()
             || process.executor.take_woken().is_some()
@@ -143,7 +145,8 @@ impl<M: Simulated> World<'_, M> {
     }
 
     pub(super) fn poll(&mut self, id: u64, task: TaskId) -> Vec<Record> {
-        let (now, host) = (self.now, self.host(id));
+        let now = self.now;
+        let host = self.host(id);
         let slowness = if host.has_slow_machine() { 700 } else { 50 };
         let process = host.process_at(now).expect("host should have a process");
         match task.kind {

@@ -67,7 +67,8 @@ impl<M: Simulated> World<'_, M> {
         self.hosts[&id]
             .durable
             .allow_compaction(self.is_corrupted(id));
-        let (phase, operations) = (self.process(id).phase, self.hosts[&id].disk.operations());
+        let phase = self.process(id).phase;
+        let operations = self.hosts[&id].disk.operations();
         if phase == Phase::Opening && !self.hosts[&id].setup.is_witness {
             self.open_machine(id);
         }
@@ -119,7 +120,8 @@ impl<M: Simulated> World<'_, M> {
 
     /// Opens the state machine that the replica's factory returns next.
     fn open_machine(&mut self, id: u64) {
-        let (mut opened, process) = (self.machine(id), self.process(id));
+        let mut opened = self.machine(id);
+        let process = self.process(id);
         if let Ok(probe) = &mut opened {
             process.machine = probe.share(process.applied_index.clone());
             let state = persisted_meta(probe, &SnapshotMeta::default()).ok();
@@ -132,7 +134,8 @@ impl<M: Simulated> World<'_, M> {
 
     /// Records why a replica has not entered a cluster, and occasionally interrupts it.
     fn wait(&mut self, id: u64) {
-        let (now, is_repairing) = (self.now, self.hosts[&id].repair.is_some());
+        let now = self.now;
+        let is_repairing = self.hosts[&id].repair.is_some();
         let process = self.process(id);
         process.phase = Phase::Waiting;
         let reason = process.replica.status().joining;
@@ -233,7 +236,8 @@ impl<M: Simulated> World<'_, M> {
         let running = Running::new(process, raft, injector);
         let may_forget = self.may_forget(id);
         let host = self.host(id);
-        let (difference, start) = (host.durable.take_difference(), host.start);
+        let difference = host.durable.take_difference();
+        let start = host.start;
         let config = running.raft().config();
         let text = format!(
             "{id} starts (incarnation {start}, directory {}, cluster {})",

@@ -23,7 +23,9 @@ impl<M: Simulated> World<'_, M> {
         if let Some(point) = witness_coverage_point(self.member(id).raft(), &raft, &outputs) {
             self.reach(point);
         }
-        let (state, term, cluster) = (raft.state(), raft.term(), raft.config().cluster);
+        let state = raft.state();
+        let term = raft.term();
+        let cluster = raft.config().cluster;
         let previous = mem::replace(&mut self.member(id).raft, raft);
         // The core must tolerate delayed reports of the applied index.
         if previous.applied() < self.member(id).raft.applied() && self.random.chance(20) {

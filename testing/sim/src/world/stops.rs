@@ -47,8 +47,8 @@ impl<M: Simulated> World<'_, M> {
         }
         let is_repairing = self.hosts[&id].repair.is_some();
         let process = self.process(id);
-        let (was_member, is_requested) =
-            (process.phase == Phase::Member, process.is_stop_requested);
+        let was_member = process.phase == Phase::Member;
+        let is_requested = process.is_stop_requested;
         self.host(id).halt();
         match error {
             _ if self.hosts[&id].disk.has_failed_operation() => {
@@ -152,7 +152,8 @@ impl<M: Simulated> World<'_, M> {
     /// Ends the process of a host, and restarts it later.
     pub(crate) fn restart_later(&mut self, id: u64) {
         self.host(id).halt();
-        let (environment, random) = (self.environment, &mut self.random);
+        let environment = self.environment;
+        let random = &mut self.random;
         let after = environment.some(random, MILLI, environment.down_max);
         self.enqueue(after, SimEvent::Start(id));
     }

@@ -89,7 +89,8 @@ impl<M: Simulated> World<'_, M> {
         else {
             return;
         };
-        let (members, committed) = (raft.membership().clone(), raft.committed());
+        let members = raft.membership().clone();
+        let committed = raft.committed();
         let ours = side_of(leader, &members, &mut self.random);
         self.reach(Fault::TornChange.name());
         self.log_event(format!(

@@ -132,8 +132,10 @@ impl<M: Simulated> World<'_, M> {
         let (Some(_), Some(running)) = (&self.disks, &self.hosts[&id].running) else {
             return;
         };
-        let (config, last) = (running.raft().config(), running.raft().last().index);
-        let (directory_id, cluster) = (config.id.directory_id, config.cluster);
+        let config = running.raft().config();
+        let last = running.raft().last().index;
+        let directory_id = config.id.directory_id;
+        let cluster = config.cluster;
         let is_foreign = ![0, cluster].contains(&self.cluster);
         let is_successor = self
             .checks
@@ -187,7 +189,8 @@ impl<M: Simulated> World<'_, M> {
     pub(super) fn note_move(&mut self, id: u64, is_admitted: bool) -> bool {
         let has_cluster = self.cluster != 0;
         let volume = self.volume(id);
-        let (has_no_log, is_foreign) = (volume.directory_id.is_none(), volume.is_foreign);
+        let has_no_log = volume.directory_id.is_none();
+        let is_foreign = volume.is_foreign;
         let had_state = std::mem::take(&mut volume.has_intact_state);
         let was_corrupt = std::mem::replace(&mut volume.is_corrupt, true);
         if !is_foreign {

@@ -87,7 +87,8 @@ pub async fn status(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), 
 pub fn split<T>(
     answers: Vec<(String, Result<T, String>)>,
 ) -> (Vec<(String, T)>, Result<(), ClientError>) {
-    let (mut answered, mut failed) = (Vec::new(), Vec::new());
+    let mut answered = Vec::new();
+    let mut failed = Vec::new();
     for (endpoint, answer) in answers {
         match answer {
             Ok(answer) => answered.push((endpoint, answer)),

@@ -91,7 +91,8 @@ impl Endpoints {
     where
         F: Future<Output = Result<T, Status>>,
     {
-        let (mut failures, mut has_answer) = (Vec::new(), false);
+        let mut failures = Vec::new();
+        let mut has_answer = false;
         for (name, endpoint) in &self.endpoints {
             match self.connect(endpoint).await {
                 Err(error) => failures.push(format!("{name}: {}", innermost(&error))),

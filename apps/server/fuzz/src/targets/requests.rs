@@ -73,7 +73,8 @@ fn apply(u: &mut Unstructured<'_>) -> Result<()> {
         if u.ratio(1, 20)? {
             mutate(u, &mut encoded)?;
         }
-        let (encoded, request) = (Bytes::from(encoded), range(u)?);
+        let encoded = Bytes::from(encoded);
+        let request = range(u)?;
         let position = LogId::new(index, 1);
         within(STORE_BYTES, || {
             drop(store.execute(position, 1, &encoded));

@@ -85,7 +85,8 @@ fn fix_snapshot(bytes: &mut [u8]) {
             break;
         }
         // A record's checksum also covers the revision that precedes it.
-        let (record, end) = (begin + 12, begin.saturating_add(12).saturating_add(length));
+        let record = begin + 12;
+        let end = begin.saturating_add(12).saturating_add(length);
         let (Some(revision), Some(rest)) = (bytes.get(begin..record), bytes.get(record + 4..end))
         else {
             break;

@@ -43,7 +43,8 @@ impl Messages {
         let Some(text) = text.filter(|text| !text.trim_ascii().is_empty()) else {
             return Ok(None);
         };
-        let (bytes, kind) = (text.len(), self.kind.clone());
+        let bytes = text.len();
+        let kind = self.kind.clone();
         let read = move || from_json(kind, &text);
         let Some(api) = self.api.as_ref().filter(|_| bytes > SMALL_BYTES_MAX) else {
             return read().map(Some);

@@ -63,7 +63,8 @@ impl Gateway {
         let (head, body) = request.into_parts();
         let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
         let path = PathAndQuery::try_from(path).expect("method name should be a valid path");
-        let (metadata, extensions) = (metadata(&head.headers), connection(&head.extensions));
+        let metadata = metadata(&head.headers);
+        let extensions = connection(&head.extensions);
         let origin = Connection::of(&extensions).origin;
         if let Some(api) = &self.api {
             // Authorize the request before parsing its body.

@@ -72,7 +72,8 @@ impl Jwt {
                 sign(to_pkcs8(file, method)?.as_bytes())
             }
         };
-        let (private, public) = (args.private.as_deref(), args.public.as_deref());
+        let private = args.private.as_deref();
+        let public = args.public.as_deref();
         let signing = private.map(|path| key(path, method, sign)).transpose()?;
         let checking = match (private, public) {
             (Some(secret), _) if is_by_secret(method) => key(secret, method, check),

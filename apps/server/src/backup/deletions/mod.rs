@@ -45,15 +45,14 @@ pub(super) fn list(archive: Archive, since: SystemTime) -> Result<String, Replay
             bursts: Bursts::default(),
         })
     };
-    let (archive, target) = (archive.since(since), RecoveryTarget::Newest);
+    let archive = archive.since(since);
+    let target = RecoveryTarget::Newest;
     let replayed = ReplayedState::unchecked(&archive, target, scratch.path(), create)?;
     let past = &replayed.past;
     let bursts = past.machine().bursts.clone().finish();
-    let (from, to, timeline) = (
-        Utc(past.replayed_since().max(since)),
-        Utc(past.time),
-        past.timeline,
-    );
+    let from = Utc(past.replayed_since().max(since));
+    let to = Utc(past.time);
+    let timeline = past.timeline;
     let mut text = match bursts.len() {
         0 => format!("timeline {timeline} has no deletions from {from} to {to}\n"),
         _ => format!("largest deletions on timeline {timeline} from {from} to {to}:\n"),
@@ -63,7 +62,8 @@ pub(super) fn list(archive: Archive, since: SystemTime) -> Result<String, Replay
 }
 
 fn describe(burst: &Burst) -> String {
-    let (time, prefix) = (Utc(burst.first), burst.prefix.escape_ascii());
+    let time = Utc(burst.first);
+    let prefix = burst.prefix.escape_ascii();
     let mut what = match burst.keys {
         1 => format!("1 key \"{prefix}\""),
         keys => format!("{keys} keys with prefix \"{prefix}\""),
@@ -100,10 +100,8 @@ impl RawStateMachine for DeletionTracker {
         // The result can be ignored, because a rejected command deletes nothing and a store failure
         // is reported by the next commit.
         drop(self.store.apply(command.clone(), context)?);
-        let (keys, time) = (
-            self.store.deleted_after(before),
-            self.clock.at(to_unix_nanos(context.time)),
-        );
+        let keys = self.store.deleted_after(before);
+        let time = self.clock.at(to_unix_nanos(context.time));
         if time >= self.since
             && let Some(command) = Burst::new(cause(command), &keys, time, before)
         {

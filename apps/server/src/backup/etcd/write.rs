@@ -100,7 +100,8 @@ impl<'a> Tree<'a> {
         entries: impl Iterator<Item = io::Result<(Vec<u8>, Vec<u8>)>>,
     ) -> io::Result<u64> {
         let mut children = Vec::new();
-        let (mut leaf, mut bytes) = (Vec::new(), HEADER_BYTES);
+        let mut leaf = Vec::new();
+        let mut bytes = HEADER_BYTES;
         for entry in entries {
             let (key, value) = entry?;
             let added = ELEMENT_BYTES + key.len() + value.len();
@@ -134,7 +135,8 @@ impl<'a> Tree<'a> {
     /// Writes one level of branches above `children`. The children are distributed evenly, because
     /// etcd cannot modify a branch with only one child.
     fn branches(&mut self, children: Vec<Child>) -> io::Result<Vec<Child>> {
-        let (pages, branches) = (children.len(), children.len().div_ceil(CHILDREN_MAX));
+        let pages = children.len();
+        let branches = children.len().div_ceil(CHILDREN_MAX);
         let mut children = children.into_iter();
         let sizes = (0..branches).map(|at| (at + 1) * pages / branches - at * pages / branches);
         sizes

@@ -139,7 +139,8 @@ fn take_number(fields: &mut &[u8], bits: u32) -> Option<usize> {
 /// yields no character.
 fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut text = Vec::new();
-    let (mut code, mut length) = (0, 0);
+    let mut code = 0;
+    let mut length = 0;
     for place in 0..bytes.len() * 8 {
         let bit = bytes[place / 8] >> (7 - place % 8) & 1;
         // `code` is relative to the first code of this length.

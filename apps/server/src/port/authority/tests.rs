@@ -46,7 +46,8 @@ fn overwritten(sent: &[u8], chunk_bytes: usize, read_bytes: usize) -> Vec<u8> {
         let (mut client, mut server) = tokio::io::duplex(chunk_bytes);
         let send = async move { client.write_all(sent).await.expect("write should succeed") };
         let receive = async {
-            let (mut names, mut seen) = (AuthorityFilter::new(), Vec::new());
+            let mut names = AuthorityFilter::new();
+            let mut seen = Vec::new();
             loop {
                 let mut bytes = vec![0; read_bytes];
                 let mut buffer = ReadBuf::new(&mut bytes);
@@ -93,7 +94,8 @@ struct Requests {
 fn requests(draw: &mut Unstructured<'_>, names: &[&[u8]]) -> Result<Requests> {
     let mut encoder = Encoder::default();
     let name = *draw.choose(names)?;
-    let (mut all, mut sent) = (Vec::new(), [PREFACE, &frame(4, &[])].concat());
+    let mut all = Vec::new();
+    let mut sent = [PREFACE, &frame(4, &[])].concat();
     for call in 0..CALLS {
         let mut block = Vec::new();
         if draw.ratio(1, 200)? {
@@ -150,7 +152,8 @@ fn requests(draw: &mut Unstructured<'_>, names: &[&[u8]]) -> Result<Requests> {
 fn valid_connection_is_unchanged() {
     for_all(|draw| {
         let requests = requests(draw, HEALTHY)?;
-        let (chunk, read) = (draw.int_in_range(1..=500)?, draw.int_in_range(1..=500)?);
+        let chunk = draw.int_in_range(1..=500)?;
+        let read = draw.int_in_range(1..=500)?;
         assert!(overwritten(&requests.sent, chunk, read) == requests.sent);
         Ok(())
     });
@@ -160,7 +163,8 @@ fn valid_connection_is_unchanged() {
 fn only_invalid_authority_is_overwritten() {
     for_all(|draw| {
         let requests = requests(draw, REJECTED)?;
-        let (chunk, read) = (draw.int_in_range(1..=500)?, draw.int_in_range(1..=500)?);
+        let chunk = draw.int_in_range(1..=500)?;
+        let read = draw.int_in_range(1..=500)?;
         let seen = overwritten(&requests.sent, chunk, read);
         assert_eq!(seen.len(), requests.sent.len());
         let mut decoder = Decoder::default();

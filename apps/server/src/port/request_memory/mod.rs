@@ -119,7 +119,8 @@ impl RequestBudget {
             let message = messages.next().await?;
             Ok::<_, Status>(message.map(|message| (message, messages)))
         });
-        let (memory, login) = (self.clone(), Arc::clone(login));
+        let memory = self.clone();
+        let login = Arc::clone(login);
         let reader = async move {
             let mut body = body.into_data_stream().fuse();
             tokio::select! {

@@ -56,7 +56,8 @@ fn rejection(messages: &mut BodyDataStream) -> Option<Code> {
 
 #[tokio::test]
 async fn messages_are_reassembled_from_any_split() {
-    let (memory, login) = (RequestBudget::new(100), user().await);
+    let memory = RequestBudget::new(100);
+    let login = user().await;
     let grpc = [&b"\0\0\0\0\x03abc"[..], b"\0\0\0\0\0", b"\0\0\0\0\x01d"];
     let json = [&br#"{"a":{"b":"}"}}"#[..], b"\n{}", br#" {"\"}":"\\"}"#];
     for length in 1..40 {
@@ -77,7 +78,8 @@ async fn messages_are_reassembled_from_any_split() {
 
 #[tokio::test]
 async fn connection_limit_rejects_the_newest_request() {
-    let (memory, login) = (RequestBudget::new(MESSAGE_BYTES_MAX), user().await);
+    let memory = RequestBudget::new(MESSAGE_BYTES_MAX);
+    let login = user().await;
     let mut calls = Vec::new();
     for _ in 0..3 {
         calls.push(unfinished(&memory, &login).await);
@@ -88,7 +90,8 @@ async fn connection_limit_rejects_the_newest_request() {
 
 #[tokio::test]
 async fn global_limit_rejects_the_oldest_request() {
-    let (first, login) = (RequestBudget::new(MESSAGE_BYTES_MAX), user().await);
+    let first = RequestBudget::new(MESSAGE_BYTES_MAX);
+    let login = user().await;
     let mut calls = Vec::new();
     for _ in 0..=ALL_BYTES_MAX / MESSAGE_BYTES_MAX {
         calls.push(unfinished(&first.next(), &login).await);
@@ -123,7 +126,8 @@ async fn compressed_messages_are_limited_by_their_real_size() {
         let body = encoder.finish().unwrap();
         Bytes::from([&[1], &header(body.len())[1..], &body].concat())
     };
-    let (memory, login) = (RequestBudget::new(1000), user().await);
+    let memory = RequestBudget::new(1000);
+    let login = user().await;
     let parts = vec![header(0), compressed(1000), compressed(1001)];
     let mut messages = call(&memory, &login, Framing::GrpcGzip, parts).await;
     for length in [0, 1000] {

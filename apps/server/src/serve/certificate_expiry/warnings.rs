@@ -36,7 +36,9 @@ impl Warnings {
             return None;
         }
         self.last = Some((first.clone(), now));
-        let (flag, subject, end) = (source.flag, &first.subject, end(first.at, now));
+        let flag = source.flag;
+        let subject = &first.subject;
+        let end = end(first.at, now);
         let others = match soon.count() - 1 {
             0 => String::new(),
             count => format!(
@@ -79,7 +81,8 @@ mod tests {
     }
 
     fn ending(subject: &str, at: OffsetDateTime) -> Expiry {
-        let (subject, serial) = (subject.into(), String::new());
+        let subject = subject.into();
+        let serial = String::new();
         Expiry {
             subject,
             serial,
@@ -88,13 +91,15 @@ mod tests {
     }
 
     fn source() -> CertificateSource {
-        let (flag, file) = ("--cert-file", Some("one.pem".into()));
+        let flag = "--cert-file";
+        let file = Some("one.pem".into());
         CertificateSource { flag, file }
     }
 
     #[test]
     fn warns_daily_from_30_days_before_expiry() {
-        let (mut warnings, file) = (Warnings::default(), [ending("CN=one", day(40))]);
+        let mut warnings = Warnings::default();
+        let file = [ending("CN=one", day(40))];
         let hours = (0..40 * 24).map(|hour| day(0) + Duration::hours(hour));
         let warned = hours.filter(|now| warnings.due(&source(), &file, *now).is_some());
         assert_eq!(Vec::from_iter(warned), Vec::from_iter((10..40).map(day)));

@@ -181,7 +181,8 @@ fn assert_names_the_file(error: &impl ToString) {
 fn corruption_at_rest_is_detected_or_harmless() {
     let commands = commands();
     let (intact, expected) = written(&commands);
-    let (mut rejected, mut harmless) = (0, 0);
+    let mut rejected = 0;
+    let mut harmless = 0;
     for corruption in Corruption::all(&intact, 8191) {
         let file = intact.copy();
         if !corruption.strike(&file) {
@@ -200,7 +201,8 @@ fn corruption_at_rest_is_detected_or_harmless() {
 fn corruption_while_running_is_detected_or_harmless() {
     let commands = commands();
     let (intact, expected) = written(&commands);
-    let (mut ended, mut harmless) = (0, 0);
+    let mut ended = 0;
+    let mut harmless = 0;
     for corruption in Corruption::all(&intact, 8191) {
         let file = intact.copy();
         let mut driven = TestStore::new(open(&file).unwrap());

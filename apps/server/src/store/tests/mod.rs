@@ -263,7 +263,8 @@ fn rejected_transaction_changes_nothing() {
             driven.apply(put("a", "1")).unwrap();
             driven.apply(put("a", "2")).unwrap();
             driven.apply(compact(3)).unwrap();
-            let (hash, digest) = (driven.reader().hash().unwrap(), driven.store.digest());
+            let hash = driven.reader().hash().unwrap();
+            let digest = driven.store.digest();
             let last = if nested {
                 let success = vec![op(request.clone())];
                 op(Request::RequestTxn(TxnRequest {
@@ -541,7 +542,8 @@ fn reads_continue_while_a_snapshot_is_synced() {
     driven.store.flush().unwrap();
     let reader = driven.reader();
     driven.store.restore(&mut &snapshot[..]).unwrap();
-    let (held, flushes) = (file.flush.lock().unwrap(), file.flushes());
+    let held = file.flush.lock().unwrap();
+    let flushes = file.flushes();
     let restored = thread::spawn(move || driven.commit());
     while file.flushes() == flushes {
         thread::yield_now();

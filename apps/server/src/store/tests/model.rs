@@ -63,13 +63,15 @@ fn step(driven: &mut TestStore, model: &mut Model, random: &mut Random) {
     let (mut contents, revision) = model.newest();
     match random.below(10) {
         0..5 => {
-            let (key, value) = (random.key(), format!("v{revision}"));
+            let key = random.key();
+            let value = format!("v{revision}");
             driven.apply(put(&key, &value)).unwrap();
             model.put(&mut contents, &key, &value, revision);
             model.history.push(contents);
         }
         5 | 6 => {
-            let (from, to) = (random.key(), random.key());
+            let from = random.key();
+            let to = random.key();
             driven.apply(Kind::DeleteRange(delete(&from, &to))).unwrap();
             let before = contents.len();
             contents.retain(|key, _| *key < from || *key >= to);

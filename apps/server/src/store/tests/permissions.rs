@@ -199,7 +199,8 @@ fn write_to_a_lease_with_many_keys_is_fast() {
         user: name.into(),
         auth_revision: driven.reader().auth().revision,
     };
-    let (ann, root) = (caller("ann"), caller("root"));
+    let ann = caller("ann");
+    let root = caller("root");
     let [unchecked, checked] = [&root, &ann].map(|caller| {
         let started_at = thread_cpu_time();
         for number in 0..1000 {

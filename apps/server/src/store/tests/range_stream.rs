@@ -26,7 +26,8 @@ fn begin(reader: &Reader, request: RangeRequest) -> RangeStream {
 
 /// Merges the chunks, as clients do.
 fn merged(mut stream: RangeStream) -> (RangeResponse, usize) {
-    let (mut all, mut chunks) = (RangeResponse::default(), 0);
+    let mut all = RangeResponse::default();
+    let mut chunks = 0;
     while all.header.is_none() {
         let chunk = stream.next().unwrap();
         let bytes: usize = chunk.kvs.iter().map(|kv| kv.value.len()).sum();

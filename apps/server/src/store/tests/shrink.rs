@@ -12,7 +12,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Writes `count` one-megabyte values followed by small ones, then deletes the large values and
 /// compacts.
 fn fill_and_delete(driven: &mut TestStore, count: usize) {
-    let (large, small) = ("x".repeat(1_000_000), "x".repeat(150_000));
+    let large = "x".repeat(1_000_000);
+    let small = "x".repeat(150_000);
     for n in 0..count {
         driven.apply(put(&format!("large{n}"), &large)).unwrap();
     }
@@ -43,7 +44,8 @@ async fn defragmentation_does_not_block_views_or_writes() {
     let mut view = driven.store.snapshot().unwrap();
     let reader = driven.reader();
     assert!(reader.wait_cleaned(reader.compacted()).await);
-    let (before, hash) = (bytes(&folder.file()), reader.hash());
+    let before = bytes(&folder.file());
+    let hash = reader.hash();
     assert!(before > 20 * MIB, "{before}");
 
     let shrinking = tokio::spawn(async move { reader.shrink().await });

@@ -62,7 +62,8 @@ fn keys(driven: &TestStore) -> i64 {
 #[test]
 fn staged_file_becomes_the_store_even_after_restart() {
     for restarts in [false, true] {
-        let (folder, (snapshot, hash)) = (TempDir::new("staged"), snapshot());
+        let folder = TempDir::new("staged");
+        let (snapshot, hash) = snapshot();
         let mut driven = lagging(&folder);
         let name = stage(&driven, &snapshot).unwrap();
         let inode = |path: PathBuf| fs::metadata(path).unwrap().ino();
@@ -90,7 +91,8 @@ fn staged_file_becomes_the_store_even_after_restart() {
 
 #[test]
 fn interrupted_snapshot_leaves_no_files() {
-    let (folder, (snapshot, _)) = (TempDir::new("staged-broken"), snapshot());
+    let folder = TempDir::new("staged-broken");
+    let (snapshot, _) = snapshot();
     let driven = lagging(&folder);
     assert!(stage(&driven, &snapshot[..snapshot.len() - 1]).is_err());
     assert_eq!(files(&folder), [folder.file()]);
@@ -102,7 +104,8 @@ fn interrupted_snapshot_leaves_no_files() {
 
 #[test]
 fn unused_staged_file_is_removed_after_catching_up() {
-    let (folder, (snapshot, _)) = (TempDir::new("staged-unused"), snapshot());
+    let folder = TempDir::new("staged-unused");
+    let (snapshot, _) = snapshot();
     let mut driven = lagging(&folder);
     let name = stage(&driven, &snapshot).unwrap();
     driven.apply(put("second", "x")).unwrap();
@@ -115,7 +118,8 @@ fn unused_staged_file_is_removed_after_catching_up() {
 
 #[test]
 fn corrupt_staged_file_is_treated_as_missing() {
-    let (folder, (snapshot, _)) = (TempDir::new("staged-rotten"), snapshot());
+    let folder = TempDir::new("staged-rotten");
+    let (snapshot, _) = snapshot();
     let driven = lagging(&folder);
     let name = stage(&driven, &snapshot).unwrap();
     let mut driven = reopen(driven, &folder);
@@ -134,7 +138,8 @@ fn corrupt_staged_file_is_treated_as_missing() {
 /// Simulates a process that exited before the library saved the first file's name.
 #[test]
 fn orphaned_staged_file_is_removed_by_the_next_snapshot() {
-    let (folder, (snapshot, _)) = (TempDir::new("staged-orphan"), snapshot());
+    let folder = TempDir::new("staged-orphan");
+    let (snapshot, _) = snapshot();
     let driven = lagging(&folder);
     let orphan = stage(&driven, &snapshot).unwrap();
     let driven = reopen(driven, &folder);

@@ -12,7 +12,8 @@ use crate::rules::leases::Beat;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(800);
 
 pub async fn write(mut failover_client: FailoverClient) -> Vec<Beat> {
-    let (end, mut beats) = (failover_client.end(), Vec::new());
+    let end = failover_client.end();
+    let mut beats = Vec::new();
     let writing = async {
         loop {
             let put = PutRequest {

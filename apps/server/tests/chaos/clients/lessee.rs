@@ -20,7 +20,8 @@ const RENEWED_AT: (u64, u64) = (10, 80);
 
 /// Acquires leases one after another and returns their histories.
 pub async fn rent(mut failover_client: FailoverClient, number: usize) -> Vec<Lease> {
-    let (end, mut all) = (failover_client.end(), Vec::new());
+    let end = failover_client.end();
+    let mut all = Vec::new();
     let renting = async {
         for attempt in 0.. {
             // Use a new key for each attempt, because a put that timed out may still take effect

@@ -37,7 +37,8 @@ enum End {
 
 /// Acquires the lock repeatedly, and returns the revisions at which it was held.
 pub async fn hold_and_write(mut failover_client: FailoverClient) -> Vec<Held> {
-    let (end, mut held) = (failover_client.end(), Vec::new());
+    let end = failover_client.end();
+    let mut held = Vec::new();
     let holding = async {
         loop {
             if let Some((key, guard)) = take(&mut failover_client, &mut held).await {

@@ -126,7 +126,8 @@ fn difference(one: &[KeyValue], other: &[KeyValue]) -> BTreeSet<String> {
     let map = |kvs: &[KeyValue]| -> BTreeMap<String, KeyValue> {
         kvs.iter().map(|kv| (text(&kv.key), kv.clone())).collect()
     };
-    let (one, other) = (map(one), map(other));
+    let one = map(one);
+    let other = map(other);
     let keys: BTreeSet<&String> = one.keys().chain(other.keys()).collect();
     let differ = |key: &&&String| one.get(**key) != other.get(**key);
     keys.iter().filter(differ).map(|&key| key.clone()).collect()

@@ -183,7 +183,8 @@ impl TestCluster {
     pub async fn prove_at(&mut self, ledger: &Ledger, members: &[usize]) {
         // Read all replicas at the same revision, because writes with an unknown outcome may still
         // take effect.
-        let (mut found, mut revision) = (Vec::new(), None);
+        let mut found = Vec::new();
+        let mut revision = None;
         for &which in members {
             let send_request =
                 async |three: &Self| three.clients[which].get_all(PREFIX, revision).await.ok();

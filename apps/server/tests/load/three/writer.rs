@@ -116,7 +116,8 @@ impl Shared {
     /// Returns the next replica after `at` that is enabled for writes, or `at` if no other replica
     /// is enabled.
     fn after(&self, at: usize) -> usize {
-        let (count, used) = (self.clients.len(), self.used.load(Ordering::Relaxed));
+        let count = self.clients.len();
+        let used = self.used.load(Ordering::Relaxed);
         let others = (1..count).map(|step| (at + step) % count);
         let mut used = others.filter(|which| used & (1 << which) != 0);
         used.next().unwrap_or(at)
@@ -145,7 +146,8 @@ impl Shared {
 /// Runs one writer task, which sends writes sequentially and switches to another replica after each
 /// failure.
 async fn write(shared: Arc<Shared>, mut at: usize) {
-    let (mut timeout, mut stayed) = (shared.timeout, 0_u64);
+    let mut timeout = shared.timeout;
+    let mut stayed = 0_u64;
     while !shared.stopping.load(Ordering::Relaxed) {
         let number = shared.next.fetch_add(1, Ordering::Relaxed);
         let key = format!("{}{number:08}", shared.prefix);

@@ -86,7 +86,8 @@ impl Generator {
     }
 
     fn range(&mut self) -> RangeRequest {
-        let (sort_order, sort_target) = (self.random.below(3) as i32, self.random.below(5) as i32);
+        let sort_order = self.random.below(3) as i32;
+        let sort_target = self.random.below(5) as i32;
         // If a sort target is given without a sort order, etcd applies the limit before sorting,
         // contrary to its documentation.
         let has_limit = sort_order != 0 || sort_target == 0;
@@ -112,7 +113,8 @@ impl Generator {
     }
 
     fn put(&mut self) -> PutRequest {
-        let (ignore_value, ignore_lease) = (self.random.chance(120), self.random.chance(120));
+        let ignore_value = self.random.chance(120);
+        let ignore_lease = self.random.chance(120);
         // Occasionally generate an invalid combination.
         let has_value = !ignore_value || self.random.chance(50);
         let has_lease = self.random.chance(300) && (!ignore_lease || self.random.chance(100));

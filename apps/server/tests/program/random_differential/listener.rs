@@ -160,7 +160,8 @@ impl Listener {
         received.news.extend(events);
         if answer.canceled {
             received.is_open = false;
-            let (revision, reason) = (answer.compact_revision, answer.cancel_reason);
+            let revision = answer.compact_revision;
+            let reason = answer.cancel_reason;
             received
                 .news
                 .push(format!("canceled ({revision}, {reason:?})"));

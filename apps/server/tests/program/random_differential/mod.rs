@@ -45,10 +45,12 @@ struct Difference {
 /// Runs a scenario against two new servers. `next` returns the next step, given the latest
 /// revision.
 fn run_scenario(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Option<Difference> {
-    let (etcd, ours) = (Server::etcd(etcd), Server::ours());
+    let etcd = Server::etcd(etcd);
+    let ours = Server::ours();
     bound::block_on(async {
         let (mut etcd, mut ours) = tokio::join!(Side::new(&etcd), Side::new(&ours));
-        let (mut scenario, mut newest) = (Vec::new(), 0);
+        let mut scenario = Vec::new();
+        let mut newest = 0;
         loop {
             if scenario.len().is_multiple_of(STEPS_PER_LOOKUP) {
                 newest = etcd.newest().await;

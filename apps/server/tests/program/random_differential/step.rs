@@ -33,7 +33,8 @@ impl Step {
         let parts = txn.compare.len() + txn.success.len() + txn.failure.len();
         let without = |part: usize| {
             let mut txn = txn.clone();
-            let (compares, successes) = (txn.compare.len(), txn.success.len());
+            let compares = txn.compare.len();
+            let successes = txn.success.len();
             if part < compares {
                 txn.compare.remove(part);
             } else if part < compares + successes {

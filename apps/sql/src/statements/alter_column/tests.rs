@@ -122,7 +122,8 @@ fn rejected_change_has_no_effect() {
          CREATE TABLE w (k, PRIMARY KEY (k)) WITHOUT ROWID; INSERT INTO w VALUES (1);
          CREATE VIRTUAL TABLE f USING fts5(x); ANALYZE",
     );
-    let (mut client, before) = (database.session(), database.file().stamp());
+    let mut client = database.session();
+    let before = database.file().stamp();
     assert_eq!(code(&mut client, "BEGIN"), None);
     for (table, change, reason) in [
         ("t", "x TO x NOT NULL ON CONFLICT IGNORE", "NOT NULL"),

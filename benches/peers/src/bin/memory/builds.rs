@@ -10,7 +10,8 @@ use serde_json::Value;
 /// Runs both builds alternately. `before` is this benchmark's binary from another commit.
 pub fn compare(report: &mut Report, before: &Path, clients: u64, rounds: usize, time: Duration) {
     let after = std::env::current_exe().expect("current executable should have a path");
-    let (programs, mut rates) = ([before, &after], [Vec::new(), Vec::new()]);
+    let programs = [before, &after];
+    let mut rates = [Vec::new(), Vec::new()];
     for round in 0..rounds {
         // Alternate which side goes first.
         for side in [round % 2, 1 - round % 2] {

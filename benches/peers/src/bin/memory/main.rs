@@ -43,7 +43,8 @@ fn main() -> ExitCode {
             builds::compare(&mut report, &before, clients, rounds, time);
             continue;
         }
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        let mut ours = Vec::new();
+        let mut theirs = Vec::new();
         for _ in 0..rounds {
             if runs("openraft") {
                 theirs.push(measure_openraft(&runtimes, clients, time));

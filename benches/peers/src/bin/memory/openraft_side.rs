@@ -221,7 +221,8 @@ impl RaftLogReader<Types> for Log {
             Bound::Excluded(index) => *index,
             Bound::Unbounded => u64::MAX,
         };
-        let (from, to) = (inner.place(from), inner.place(to));
+        let from = inner.place(from);
+        let to = inner.place(to);
         Ok(inner.entries.range(from..to.max(from)).cloned().collect())
     }
 

@@ -59,7 +59,8 @@ impl StallDetector {
     /// record is cleared as soon as the disk reaches the recorded index, so that a disk that always
     /// lags slightly is not treated as hung.
     fn is_disk_hung(&mut self, common: &Common) -> bool {
-        let (now, durable) = (common.now.monotonic, common.log.durable());
+        let now = common.now.monotonic;
+        let durable = common.log.durable();
         self.disk_lag.take_if(|(index, _)| *index <= durable);
         if common.commit_index > durable {
             self.disk_lag.get_or_insert((common.commit_index, now));

@@ -95,7 +95,8 @@ impl Link {
 
     /// Records that `bytes` were sent while no other data was in flight.
     pub(crate) fn begin_transfer(&mut self, common: &Common, bytes: usize) {
-        let (now, timeout) = (common.now.monotonic, self.timeout(common));
+        let now = common.now.monotonic;
+        let timeout = self.timeout(common);
         if self.lost_at.is_none_or(|at| now < at + timeout) {
             self.transfer_until = now + transfer_time(bytes);
         }

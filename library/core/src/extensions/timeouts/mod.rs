@@ -128,7 +128,8 @@ impl Timeouts {
 /// detect the crash.
 pub(crate) fn schedule_early_election(common: &mut Common, leader: MemberId, start: u64) {
     common.timeouts.crash = Some((leader, start + common.election_timeout()));
-    let (members, timing) = (common.membership(), common.config.timing);
+    let members = common.membership();
+    let timing = common.config.timing;
     let is_eligible = common.is_eligible_to_lead();
     let is_earlier = |id: &MemberId| {
         *id != leader && members.may_lead(*id) && (*id < common.config.id || !is_eligible)

@@ -4,7 +4,8 @@ const MILLI: u64 = 1_000_000;
 
 /// Returns the timeout after each of several consecutive round trips. Times are in milliseconds.
 fn timeouts<const N: usize>(round_trips: [u64; N]) -> [u64; N] {
-    let (mut estimator, mut now) = (Estimator::default(), 0);
+    let mut estimator = Estimator::default();
+    let mut now = 0;
     round_trips.map(|round_trip| {
         let sent = now;
         now += round_trip * MILLI;

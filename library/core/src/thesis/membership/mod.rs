@@ -106,7 +106,8 @@ impl Leader {
         number: u64,
         next: &Membership,
     ) {
-        let (last, now) = (common.log.last().index, common.now.monotonic);
+        let last = common.log.last().index;
+        let now = common.now.monotonic;
         let mut payload = next.to_bytes();
         if last == 0 {
             // The initial state is part of the first entry, so no log can have commands without it.

@@ -17,7 +17,8 @@ fn acknowledged(acknowledged: Option<u64>) -> Body {
 fn divergence_is_reported_once_it_is_durable() {
     let mut replica = Replica::new(members(1));
     replica.append(members(2), 1);
-    let (now, raft) = (replica.now(), &mut replica.raft);
+    let now = replica.now();
+    let raft = &mut replica.raft;
     let at = LogId::new(1, 2);
     let writes = [LogId::default(), at].map(|prev| {
         let append = AppendEntries {

@@ -123,7 +123,8 @@ impl Replica {
 
     /// Processes an input, and completes all resulting writes.
     pub fn step(&mut self, input: Input) -> Effects {
-        let (mut effects, mut next) = (Effects::default(), Some(input));
+        let mut effects = Effects::default();
+        let mut next = Some(input);
         while let Some(input) = next.take() {
             self.raft.step(self.now(), input);
             let outputs = self.raft.outputs(self.now());
@@ -226,7 +227,8 @@ impl Replica {
 
     pub fn propose(&mut self, proposal: Proposal) {
         self.proposals += 1;
-        let (number, last) = (self.proposals, self.raft.last());
+        let number = self.proposals;
+        let last = self.raft.last();
         self.step(Input::Propose { number, proposal });
         assert!(self.raft.last() > last, "proposal should be appended");
     }

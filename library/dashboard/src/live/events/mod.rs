@@ -61,7 +61,8 @@ fn without_error_text(event: &Event) -> Option<Text> {
         ),
         _ => return None,
     };
-    let (en, zh) = (en.into(), zh.into());
+    let en = en.into();
+    let zh = zh.into();
     Some(Text { en, zh })
 }
 

@@ -119,7 +119,8 @@ impl MergeTask {
     async fn replay_history(&mut self) {
         let deadline = Instant::now() + HISTORY_TIMEOUT;
         let mut awaited: BTreeSet<Source> = self.sources.all().cloned().collect();
-        let (mut reports, mut ended) = (Vec::new(), Vec::<Update>::new());
+        let mut reports = Vec::new();
+        let mut ended = Vec::<Update>::new();
         while !awaited.is_empty() {
             let Ok((source, batch)) = timeout_at(deadline, self.sources.next()).await else {
                 break;

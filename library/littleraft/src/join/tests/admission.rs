@@ -17,7 +17,8 @@ fn leader_plans_a_change_or_rejects_the_request() {
     // Replicas 1 to 3 have joined. An operator has added replica 4, which has not.
     let mut listed = membership(4);
     listed.members[3].directory_id = None;
-    let (right, wrong) = (Some(listed.token_hash), Some(7));
+    let right = Some(listed.token_hash);
+    let wrong = Some(7);
     let new = |id: u64| MemberId::new(id, 200);
     let claim = |id| Ok(Change::Claim(new(id)));
     let add = |witness| {

@@ -348,7 +348,8 @@ fn failing_check_blocks_a_bootstrap_but_not_a_restore() {
 #[test]
 fn reply_to_an_earlier_process_is_ignored() {
     let pair = |id| joiner(id, Data::Empty, |it| it.members = voters(2));
-    let (mut first, mut peer) = (pair(1), pair(2));
+    let mut first = pair(1);
+    let mut peer = pair(2);
     assert_eq!(poll(&mut first, 0), missing(2));
     peer.handle(0, *first.outbox.remove(0).1);
     let reply = *peer.outbox.remove(0).1;

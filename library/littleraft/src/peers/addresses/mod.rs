@@ -107,7 +107,8 @@ impl AddressBook {
     /// Returns the actual address of each member that is not running at its recorded one.
     pub(crate) fn moved(&self) -> BTreeMap<ReplicaId, String> {
         let others = self.peers.iter().filter_map(|(id, peer)| {
-            let (recorded, actual) = (peer.recorded()?, &**peer.confirmed()?);
+            let recorded = peer.recorded()?;
+            let actual = &**peer.confirmed()?;
             (!is_same_address(recorded, actual)).then(|| (id.replica, actual.to_owned()))
         });
         let own = self.moved_from().and_then(|_| self.advertised.clone());
@@ -151,7 +152,8 @@ impl AddressBook {
     /// Returns the pings to send, each with the replica that is expected to reply. An address fails
     /// if it has not replied for `timeout`.
     pub(crate) fn begin_round(&mut self, now: u64, timeout: u64) -> Vec<(MemberId, Ping)> {
-        let (mut targets, mut missing) = (Vec::new(), Vec::new());
+        let mut targets = Vec::new();
+        let mut missing = Vec::new();
         for (id, peer) in self.peers.iter_mut().filter(|it| it.1.recorded().is_some()) {
             targets.extend(
                 peer.begin_round(now, timeout)

@@ -123,7 +123,8 @@ impl Peer {
     /// Returns the addresses to ping now. An address is tested only after all preferred ones have
     /// failed, so a copy of a data directory receives no messages while the original responds.
     pub(super) fn begin_round(&mut self, now: u64, timeout: u64) -> Vec<Arc<str>> {
-        let (mut targets, mut needs_another) = (Vec::new(), true);
+        let mut targets = Vec::new();
+        let mut needs_another = true;
         for candidate in self.candidates_mut() {
             if needs_another || candidate.is_confirmed() {
                 if now - *candidate.waiting_since.get_or_insert(now) >= timeout {

@@ -74,11 +74,13 @@ impl Network {
     }
 
     fn exchange(&mut self, ping: &Ping) {
-        let (now, from) = (self.now, self.books[&ping.source].id);
+        let now = self.now;
+        let from = self.books[&ping.source].id;
         let Some(target) = self.books.get_mut(&ping.target) else {
             return;
         };
-        let (id, found) = (target.id, target.handle_ping(now, from, ping));
+        let id = target.id;
+        let found = target.handle_ping(now, from, ping);
         let source = self.book(&ping.source);
         source.handle_pong(now, Some(id), &ping.target);
         found
@@ -133,7 +135,8 @@ fn lost_message_does_not_revert_to_a_dead_address() {
 #[test]
 fn wrong_address_does_not_replace_a_working_one() {
     let mut network = Network::with(&MEMBERS);
-    let (now, wrong) = (network.now, members(&[(1, "a"), (2, "wrong")]));
+    let now = network.now;
+    let wrong = members(&[(1, "a"), (2, "wrong")]);
     network.book("a").set_members(now, &wrong);
     assert_eq!(network.route("a", 2), Some("b"));
     network.run();

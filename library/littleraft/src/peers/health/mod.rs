@@ -150,7 +150,8 @@ impl Health {
 
     /// A transfer blocks proposals until its target has caught up, which only the leader can check.
     fn could_take_over(&self, raft: &Raft, member: &Member) -> bool {
-        let (id, mut followers) = (member.member_id(), raft.followers());
+        let id = member.member_id();
+        let mut followers = raft.followers();
         let is_caught_up =
             followers.any(|peer| peer.id == id && peer.match_index >= self.committed);
         raft.membership().may_lead(id) && (is_caught_up || raft.state() != State::Leader)

@@ -68,7 +68,8 @@ impl Receiver {
 }
 
 pub(super) fn intact_stream(state: &str) -> Vec<u8> {
-    let (mut stream, view) = (Vec::new(), state.as_bytes().to_vec());
+    let mut stream = Vec::new();
+    let view = state.as_bytes().to_vec();
     let sessions = Sessions::default().to_bytes();
     let written = FullSnapshot { sessions, view }.write_to(&mut stream);
     written.expect("writing to memory should succeed");
@@ -148,7 +149,8 @@ fn stored_snapshot_can_be_resumed_by_another_sender() {
 
 #[test]
 fn chunks_of_different_snapshots_are_never_mixed() {
-    let (one, two) = (intact_stream("one state"), intact_stream("the state"));
+    let one = intact_stream("one state");
+    let two = intact_stream("the state");
     assert_eq!(one.len(), two.len());
     let mut members = SnapshotMeta {
         position: AT,

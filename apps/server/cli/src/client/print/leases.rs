@@ -23,7 +23,9 @@ impl Printer {
         answer: &LeaseTimeToLiveResponse,
         with_keys: bool,
     ) -> Result<(), ClientError> {
-        let (id, ttl, granted) = (answer.id, answer.ttl, answer.granted_ttl);
+        let id = answer.id;
+        let ttl = answer.ttl;
+        let granted = answer.granted_ttl;
         let text = match (ttl, granted) {
             (-1, 0) => format!("lease {id:016x} already expired"),
             _ => format!("lease {id:016x} granted with TTL({granted}s), remaining({ttl}s)"),

@@ -136,7 +136,8 @@ impl Printer {
         match self.format {
             OutputFormat::Simple => {
                 for alarm in alarms {
-                    let (id, name) = (alarm.member_id, alarm.alarm().as_str_name());
+                    let id = alarm.member_id;
+                    let name = alarm.alarm().as_str_name();
                     writeln!(self.out, "memberID:{id} alarm:{name}")?;
                 }
                 Ok(())
@@ -231,7 +232,8 @@ impl Printer {
 
     pub fn timing(&mut self, answer: &TimingResponse) -> Result<(), ClientError> {
         let of = |nanos: u64| Duration::from_nanos(nanos);
-        let (heartbeat, election) = (of(answer.heartbeat_ns), of(answer.election_ns));
+        let heartbeat = of(answer.heartbeat_ns);
+        let election = of(answer.election_ns);
         let scope = if answer.agreed {
             "all replicas"
         } else {
