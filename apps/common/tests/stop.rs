@@ -1,10 +1,5 @@
 //! Starts and stops replicas within the test process.
 
-#[path = "common/address.rs"]
-mod address;
-#[path = "common/wait.rs"]
-mod wait;
-
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs, io};
@@ -13,6 +8,7 @@ use apps_common::{ReplicaOptions, Restorable};
 use clap::Parser;
 use littleraft::config::Config;
 use littleraft::{Context, StateMachine};
+use littleraft_test_support::{eventually, free_address};
 use serde::{Deserialize, Serialize};
 
 /// The environment variable that passes the data directory to the child process.
@@ -49,7 +45,7 @@ fn threads() -> usize {
 
 fn stop_a_replica_and_fail(directory: &str) {
     let before = threads();
-    let members = format!("--members=1={}", address::free_address());
+    let members = format!("--members=1={}", free_address());
     let options = Options::parse_from(["app", "--listen=", &members, "--data-dir", directory]);
     let started = options.replica.start("test", Config::default(), |builder| {
         builder.start(|| Nothing)
@@ -58,7 +54,7 @@ fn stop_a_replica_and_fail(directory: &str) {
     let _ = replica.stop().wait();
     drop(replica);
     // Any background thread could still exit the process.
-    wait::eventually(|| match threads().saturating_sub(before) {
+    eventually(|| match threads().saturating_sub(before) {
         0 => Ok(()),
         count => Err(format!("{count} threads are still running")),
     });
@@ -86,7 +82,7 @@ fn stopped_replica_does_not_exit_the_test_process() {
 #[test]
 fn replica_does_not_join_another_app() {
     let directory = tempfile::tempdir().unwrap();
-    let first = address::free_address();
+    let first = free_address();
     let start = |app: &str, flags: String| {
         let data_dir = format!("--data-dir={}", directory.path().join(app).display());
         let arguments = [app, "--listen=", &data_dir]
@@ -96,10 +92,7 @@ fn replica_does_not_join_another_app() {
         options.start(app, Config::default(), |builder| builder.start(|| Nothing))
     };
     let (replica, ..) = start("jobs", format!("--members=1={first}")).unwrap();
-    let join = format!(
-        "--id=2 --join={first} --peer-address={}",
-        address::free_address()
-    );
+    let join = format!("--id=2 --join={first} --peer-address={}", free_address());
     let error = start("logs", join).err().expect("join should be rejected");
     assert!(error.to_string().contains("different token"), "{error}");
     assert_eq!(replica.status().members.len(), 1);
@@ -109,7 +102,7 @@ fn replica_does_not_join_another_app() {
 fn data_directory_of_another_app_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let data_dir = format!("--data-dir={}/1", directory.path().display());
-    let members = format!("--members=1={}", address::free_address());
+    let members = format!("--members=1={}", free_address());
     let options = Options::parse_from(["app", "--listen=", &data_dir, &members]).replica;
     let start = |app| options.start(app, Config::default(), |builder| builder.start(|| Nothing));
     start("jobs-2").unwrap().0.stop().wait().unwrap();

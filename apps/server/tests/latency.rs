@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
+use littleraft_test_support::skipped;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use bound::block_on;
 use common::Server;
-use common::skipped::skipped;
 use sorting::{put, sort};
 
 const KEYS: usize = 30_000;

@@ -1,8 +1,5 @@
 //! Replicated SQLite for libSQL clients.
 
-#[cfg(test)]
-#[path = "../../common/tests/common/address.rs"]
-mod address;
 mod failure;
 mod files;
 mod http;
@@ -11,9 +8,6 @@ mod service;
 mod state;
 mod statements;
 mod sync;
-#[cfg(test)]
-#[path = "../../common/tests/common/wait.rs"]
-mod wait;
 
 use std::error::Error;
 use std::path::PathBuf;

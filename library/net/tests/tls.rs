@@ -1,6 +1,5 @@
 //! Tests for TLS between replicas, using generated certificates.
 
-mod authority;
 mod common;
 
 use std::fs;
@@ -9,11 +8,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use littleraft_net::Tls;
+use littleraft_test_support::{Authority, Issued};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use authority::{Authority, Issued};
 use common::*;
 
 /// A temporary directory for certificates, which is deleted on drop.

@@ -1,8 +1,5 @@
 //! Tests of the log on the real file system.
 
-#[cfg(target_os = "linux")]
-mod skipped;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -110,7 +107,7 @@ fn strace(test: &str, filter: &str) -> Option<String> {
     use std::process::Command;
 
     if Command::new("strace").arg("-V").output().is_err() {
-        skipped::skipped("strace is not installed");
+        littleraft_test_support::skipped("strace is not installed");
         return None;
     }
     let scratch = Scratch::new();

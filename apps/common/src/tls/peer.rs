@@ -66,16 +66,12 @@ impl From<PeerTls> for Tls {
 }
 
 #[cfg(test)]
-#[path = "../../../../library/net/tests/authority/mod.rs"]
-mod authority;
-
-#[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
+    use littleraft_test_support::{Authority, Issued, Side};
     use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-    use super::authority::{Authority, Issued, Side};
     use super::*;
     use crate::tls::trust::{pem, provider};
 

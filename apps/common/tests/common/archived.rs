@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::SystemTime;
 
+use littleraft_test_support::{eventually, free_address};
 use tempfile::TempDir;
 
-use super::program::{Program, free_address};
-pub use super::wait::eventually;
+use super::program::Program;
 
 const ADMIN_TOKEN_FILE: &str = "admin-token";
 

@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use super::archived::{Archived, eventually};
-use super::program::{Program, free_address};
+use littleraft_test_support::{eventually, free_address};
+
+use super::archived::Archived;
+use super::program::Program;
 
 /// Checks that `binary` refuses to start if its data directory contains `old_file`.
 pub fn check_old_layout_is_rejected(binary: &'static str, old_file: &str) {

@@ -2,9 +2,6 @@
 //!
 //! Each disk is a tmpfs, so the test is skipped if the user lacks permission to mount file systems.
 
-#[path = "../../../../library/wal/tests/skipped/mod.rs"]
-mod skipped;
-
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Write;
@@ -16,10 +13,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread;
 use std::time::Duration;
 
+use littleraft_test_support::{eventually, free_address, skipped};
 use tempfile::{NamedTempFile, TempDir};
 
-use super::program::{Program, free_address};
-pub use super::wait::eventually;
+use super::program::Program;
 
 const SMALL_BYTES: usize = 100;
 const LARGE_BYTES: usize = 60_000;
@@ -256,7 +253,7 @@ impl Disk {
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", "size=128m", "tmpfs"]);
         if !(mount.arg(dir.path()).output()).is_ok_and(|output| output.status.success()) {
-            skipped::skipped("this user may not mount a tmpfs");
+            skipped("this user may not mount a tmpfs");
             return None;
         }
         Some(Self(dir))

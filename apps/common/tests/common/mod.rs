@@ -3,11 +3,9 @@
 // Not every app uses every helper.
 #![allow(dead_code)]
 
-mod address;
 pub mod archived;
 pub mod data_dir;
 #[cfg(target_os = "linux")]
 pub mod full_disk;
 pub mod program;
 pub mod tls;
-mod wait;

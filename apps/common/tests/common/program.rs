@@ -5,10 +5,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 
+use littleraft_test_support::{eventually, free_address};
 use tempfile::TempDir;
-
-pub use super::address::free_address;
-use super::wait::eventually;
 
 pub struct Program {
     process: Child,

@@ -4,7 +4,9 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::common::archived::{Archived, eventually};
+use littleraft_test_support::eventually;
+
+use crate::common::archived::Archived;
 use crate::common::data_dir::ensure;
 use crate::common::program::Program;
 

@@ -47,8 +47,7 @@ fn cluster_survives_full_disks() {
 
 #[test]
 fn replica_runs_while_its_log_output_is_full() {
-    use crate::common::full_disk::eventually;
-    use crate::common::program::free_address;
+    use littleraft_test_support::{eventually, free_address};
     use std::process::Command;
 
     let dir = tempfile::tempdir().unwrap();

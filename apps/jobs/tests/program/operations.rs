@@ -7,10 +7,11 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use apps_common::Connector;
+use littleraft_test_support::{eventually, free_address};
 
-use crate::common::archived::{Archived, eventually};
+use crate::common::archived::Archived;
 use crate::common::data_dir::check_backup_is_restored;
-use crate::common::program::{Program, free_address};
+use crate::common::program::Program;
 use crate::common::tls::{self, PEER, SERVER, connector, exchange};
 
 const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");

@@ -5,9 +5,10 @@
 use std::fs;
 use std::time::SystemTime;
 
+use littleraft_test_support::eventually;
 use serde_json::{Value, json};
 
-use crate::common::full_disk::{App, Cluster, Disk, Keys, Response, ensure, eventually};
+use crate::common::full_disk::{App, Cluster, Disk, Keys, Response, ensure};
 use crate::common::program::Program;
 
 fn push(logs: &Program, number: u64, bytes: usize) -> Response<u64> {

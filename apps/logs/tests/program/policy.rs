@@ -3,9 +3,10 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
+use littleraft_test_support::eventually;
 use serde_json::json;
 
-use crate::common::archived::{Archived, eventually};
+use crate::common::archived::Archived;
 use crate::common::data_dir::ensure;
 use crate::common::program::Program;
 

@@ -3,7 +3,8 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use crate::common::archived::eventually;
+use littleraft_test_support::eventually;
+
 use crate::common::data_dir::ensure;
 use crate::common::program::Program;
 

@@ -3,9 +3,10 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use crate::common::archived::{Archived, eventually};
+use crate::common::archived::Archived;
 use crate::common::tls;
 use apps_common::Connector;
+use littleraft_test_support::eventually;
 
 const LOGS: &str = env!("CARGO_BIN_EXE_little-raft-logs");
 

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::common::skipped::skipped;
+use littleraft_test_support::skipped;
 
 /// The mount options. The disk is large enough for two full log segments and a store of a few
 /// hundred megabytes.

@@ -2,11 +2,6 @@
 
 #![allow(dead_code, unused_imports)] // not every test binary uses every helper
 
-#[path = "../../../../library/net/tests/authority/mod.rs"]
-pub mod authority;
-#[path = "../../../../library/wal/tests/skipped/mod.rs"]
-pub mod skipped;
-
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::ops::{Deref, DerefMut};

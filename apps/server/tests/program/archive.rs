@@ -743,7 +743,7 @@ fn offline_commands_as_root_preserve_ownership() {
         .args(["-R", &OWNER.to_string(), &archive.url])
         .arg(parent);
     if !chown.output().unwrap().status.success() {
-        return crate::common::skipped::skipped("changing an owner requires root");
+        return littleraft_test_support::skipped("changing an owner requires root");
     }
     let assert_owned = || {
         let mut find = Command::new("find");

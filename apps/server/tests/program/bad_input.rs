@@ -10,10 +10,10 @@ use std::sync::Arc;
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
 use littleraft_core::Write;
 use littleraft_launcher::client::Outcome;
+use littleraft_test_support::skipped;
 use littleraft_wal::{OfflineWal, Options, RealDisk};
 
 use crate::bound::{block_on, ended};
-use crate::common::skipped::skipped;
 use crate::common::{Server, free_url, when_available};
 use crate::fixtures::{Disk, FailedStart, PROGRAM, SeededServer, TIMEOUT, WRITES, value};
 

@@ -15,12 +15,12 @@ use littleraft_api::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     ResponseHeader, ResponseOp, TxnRequest,
 };
+use littleraft_test_support::skipped;
 use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::bound;
 use crate::common::Server;
-use crate::common::skipped::skipped;
 
 #[derive(Clone, Debug)]
 enum Step {

@@ -5,11 +5,11 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use axum::http::{Request, StatusCode};
+use littleraft_test_support::skipped;
 use tonic::body::Body;
 use tonic::codegen::Service;
 
 use crate::bound::{BOUND, block_on};
-use crate::common::skipped::skipped;
 use crate::common::{Server, TWO_AND_A_WITNESS, free_port};
 use crate::ctl::{ctl, soon, text, until};
 

@@ -1,11 +1,11 @@
 //! The servers' logs must explain why the leader changed.
 
+use littleraft_test_support::skipped;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::bound::block_on;
 use crate::cluster::leader;
 use crate::common::Server;
-use crate::common::skipped::skipped;
 use crate::ctl::{ctl, soon, until};
 use crate::flushed::strace;
 

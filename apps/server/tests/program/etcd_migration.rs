@@ -14,11 +14,11 @@ use littleraft_api::etcdserverpb::watch_request::RequestUnion;
 use littleraft_api::etcdserverpb::{
     DeleteRangeRequest, HashKvRequest, PutRequest, RequestOp, TxnRequest, WatchCreateRequest,
 };
+use littleraft_test_support::skipped;
 use serde_json::Value;
 
 use crate::accounts::{Accounts, ROOT};
 use crate::bound::{self, block_on};
-use crate::common::skipped::skipped;
 use crate::common::{Server, TestDir};
 use crate::ctl::{self, after, ctl, soon, text};
 use crate::watches::Watches;

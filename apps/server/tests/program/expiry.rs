@@ -6,9 +6,9 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 
+use littleraft_test_support::Authority;
 use time::{Duration, OffsetDateTime};
 
-use crate::common::authority::Authority;
 use crate::common::{Server, TestDir, free_port};
 use crate::ctl::{after, until};
 

@@ -8,9 +8,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use littleraft_api::etcdserverpb::PutRequest;
+use littleraft_test_support::skipped;
 
 use crate::bound::block_on;
-use crate::common::skipped::skipped;
 use crate::common::{Server, free_url};
 use crate::ctl::soon;
 use crate::fixtures::PROGRAM;

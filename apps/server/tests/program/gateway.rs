@@ -6,10 +6,10 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
+use littleraft_test_support::skipped;
 use serde_json::{Value, json};
 
 use crate::bound;
-use crate::common::skipped::skipped;
 use crate::common::{Server, TIMEOUT, TWO_AND_A_WITNESS, http};
 
 /// A response that is being read.

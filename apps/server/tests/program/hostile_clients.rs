@@ -16,13 +16,13 @@ use littleraft_api::etcdserverpb::{
 };
 use littleraft_api::lock::lock_client::LockClient;
 use littleraft_api::lock::{LockRequest, UnlockRequest};
+use littleraft_test_support::Authority;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::bound::{BOUND, block_on};
-use crate::common::authority::Authority;
 use crate::common::{Server, TIMEOUT, TestDir, free_port, http, when_available};
 use crate::ctl::until;
 use crate::hostile::*;

@@ -2,8 +2,9 @@
 
 use std::process::Command;
 
+use littleraft_test_support::skipped;
+
 use crate::accounts::{Accounts, ROOT};
-use crate::common::skipped::skipped;
 use crate::common::{Server, TestDir, free_url};
 use crate::ctl::{ctl, soon};
 use crate::transcript::CHEAP_PASSWORDS;

@@ -8,8 +8,9 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use littleraft_test_support::skipped;
+
 use crate::bound;
-use crate::common::skipped::skipped;
 use crate::common::{Server, TIMEOUT, TWO_AND_A_WITNESS, free_url, http};
 use crate::ctl::{soon, until};
 

@@ -12,9 +12,9 @@ use clap::Args;
 use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 use littleraft_server::config::ServeArgs;
+use littleraft_test_support::skipped;
 
 use crate::bound::{self, BOUND, block_on};
-use crate::common::skipped::skipped;
 use crate::common::{Server, TestDir, free_port};
 use crate::ctl::{self, soon};
 

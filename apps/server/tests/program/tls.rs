@@ -6,13 +6,13 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use littleraft_api::authpb::permission::Type;
+use littleraft_test_support::{Authority, Issued, Side};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::accounts::{Accounts, ROOT};
-use crate::common::authority::{Authority, Issued, Side};
 use crate::common::{Server, TestDir, free_port, free_url};
 use crate::ctl::{ctl, soon, text, until};
 

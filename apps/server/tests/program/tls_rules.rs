@@ -7,12 +7,11 @@ use std::path::Path;
 
 use apps_common::tls::trust::pem::{certificates, key};
 use apps_common::tls::trust::{Trust, provider_with};
+use littleraft_test_support::{Authority, Issued, skipped};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::bound::BOUND;
-use crate::common::authority::{Authority, Issued};
-use crate::common::skipped::skipped;
 use crate::common::{Server, TestDir};
 use crate::ctl::{ctl, soon, until};
 

@@ -19,9 +19,9 @@ use littleraft_api::lock::LockRequest;
 use littleraft_api::lock::lock_client::LockClient;
 use littleraft_api::mvccpb::Event;
 use littleraft_launcher::client::Outcome;
+use littleraft_test_support::skipped;
 
 use crate::bound::block_on;
-use crate::common::skipped::skipped;
 use crate::common::{Server, http};
 use crate::ctl::{soon, until};
 use crate::watches::{Watches, channel_of_requests, revision, watch};

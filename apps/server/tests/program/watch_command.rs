@@ -5,7 +5,8 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use crate::common::skipped::skipped;
+use littleraft_test_support::skipped;
+
 use crate::common::{Server, TestDir};
 use crate::ctl::{soon, until};
 

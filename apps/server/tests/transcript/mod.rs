@@ -5,12 +5,12 @@
 use std::fmt::Debug;
 use std::path::Path;
 
+use littleraft_test_support::skipped;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 use crate::bound::block_on;
 use crate::common::Server;
-use crate::common::skipped::skipped;
 
 /// Flags for tests that authenticate often.
 pub const CHEAP_PASSWORDS: [&str; 1] = ["--bcrypt-cost=4"];

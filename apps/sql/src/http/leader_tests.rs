@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
 use littleraft::membership::MemberChange;
+use littleraft_test_support::eventually;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -18,7 +19,6 @@ use crate::http::pair::{Member, Pair};
 use crate::state::catalog::DEFAULT;
 use crate::statements::replacement::was_applied;
 use crate::statements::session_tests::pipeline;
-use crate::wait::eventually;
 
 const DEADLINE: Duration = Duration::from_secs(120);
 const OK: &str = r#""type":"ok""#;

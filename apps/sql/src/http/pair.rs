@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use axum::Router;
 use littleraft::config::Timing;
+use littleraft_test_support::{eventually, free_address};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use crate::address::free_address;
 use crate::http::api::{Api, ApiOptions};
 use crate::service::Service;
 use crate::statements::session_tests::parse;
-use crate::wait::eventually;
 
 pub struct Member {
     pub api: Arc<Api>,

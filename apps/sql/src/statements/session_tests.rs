@@ -11,13 +11,13 @@ use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::Request;
 use clap::{Args, FromArgMatches};
+use littleraft_test_support::free_address;
 use rusqlite::Connection;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tower::ServiceExt;
 
-use crate::address::free_address;
 use crate::failure::Failure;
 use crate::files::database;
 use crate::files::open::OpenFile;

@@ -4,8 +4,9 @@ use std::fs;
 use std::io::{Write, read_to_string};
 use std::net::TcpStream;
 
-use crate::common::archived::{Archived, eventually};
+use crate::common::archived::Archived;
 use crate::common::program::Program;
+use littleraft_test_support::eventually;
 use serde_json::{Value, json};
 
 const SQL: &str = env!("CARGO_BIN_EXE_little-raft-sql");

@@ -2,8 +2,9 @@
 
 #![cfg(target_os = "linux")]
 
-use crate::common::full_disk::{App, Cluster, Disk, Keys, Response, ensure, eventually};
+use crate::common::full_disk::{App, Cluster, Disk, Keys, Response, ensure};
 use crate::common::program::Program;
+use littleraft_test_support::eventually;
 use serde_json::{Value, json};
 
 /// Runs a statement with additional header lines, and returns its rows.

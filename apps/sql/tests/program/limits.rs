@@ -2,9 +2,9 @@
 
 use std::thread;
 
+use littleraft_test_support::eventually;
 use serde_json::{Value, json};
 
-use crate::common::archived::eventually;
 use crate::common::data_dir::ensure;
 use crate::common::program::Program;
 

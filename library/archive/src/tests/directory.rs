@@ -1,9 +1,5 @@
 //! Tests that an archive in a local directory is durable.
 
-#[cfg(target_os = "linux")]
-#[path = "../../../wal/tests/skipped/mod.rs"]
-mod skipped;
-
 use std::fs;
 
 use super::*;
@@ -32,7 +28,7 @@ fn all_parent_directories_are_synced() {
         .arg("existing_file_is_not_replaced")
         .output();
     let Ok(output) = output else {
-        return skipped::skipped("strace is not installed");
+        return littleraft_test_support::skipped("strace is not installed");
     };
     assert!(output.status.success(), "{output:?}");
     let trace = String::from_utf8_lossy(&output.stderr);

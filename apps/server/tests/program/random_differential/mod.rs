@@ -17,9 +17,9 @@ use std::time::{Duration, Instant};
 
 use crate::bound;
 use crate::common::Server;
-use crate::common::skipped::skipped;
 use crate::random::Random;
 use generate::Generator;
+use littleraft_test_support::skipped;
 use shrink::{shrink, simplify};
 use side::Side;
 use step::Step;

@@ -1,7 +1,5 @@
 //! A certificate authority for tests.
 
-#![allow(dead_code)] // each test uses only a subset
-
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -14,13 +12,15 @@ use rcgen::{
 /// A CA that stores its files in a directory.
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 /// A certificate and its key in PEM files.
 #[derive(Clone, Debug)]
 pub struct Issued {
+    /// The path of the certificate.
     pub certificate: PathBuf,
+    /// The path of the private key.
     pub key: PathBuf,
     serial_number: SerialNumber,
 }
@@ -28,32 +28,35 @@ pub struct Issued {
 /// A side of a connection.
 #[derive(Clone, Copy)]
 pub enum Side {
+    /// The side that accepts the connection.
     Server,
+    /// The side that opens the connection.
     Client,
 }
 
 impl Authority {
-    pub fn new(folder: &Path) -> Self {
+    /// Creates a CA, and writes its certificate to `dir`.
+    pub fn new(dir: &Path) -> Self {
         let mut params = CertificateParams::default();
-        let name = folder.display().to_string();
+        let name = dir.display().to_string();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().expect("key generation should succeed");
         let issuer = CertifiedIssuer::self_signed(params, key).expect("signing should succeed");
-        fs::create_dir_all(folder).expect("write should succeed");
-        fs::write(folder.join("ca.pem"), issuer.pem()).expect("write should succeed");
-        let folder = folder.into();
-        Self { issuer, folder }
+        fs::create_dir_all(dir).expect("write should succeed");
+        fs::write(dir.join("ca.pem"), issuer.pem()).expect("write should succeed");
+        let dir = dir.into();
+        Self { issuer, dir }
     }
 
     /// Returns the path of the CA certificate.
     pub fn certificate(&self) -> PathBuf {
-        self.folder.join("ca.pem")
+        self.dir.join("ca.pem")
     }
 
     /// Returns the CA's own certificate and key.
     pub fn own(&self) -> Issued {
-        let key = self.folder.join("ca.key");
+        let key = self.dir.join("ca.key");
         fs::write(&key, self.issuer.key().serialize_pem()).expect("write should succeed");
         Issued {
             certificate: self.certificate(),
@@ -64,8 +67,8 @@ impl Authority {
 
     /// Writes a CRL that contains the `revoked` certificates and returns its path.
     pub fn revoke(&self, revoked: &[&Issued]) -> PathBuf {
-        let revoked = revoked.iter().map(|it| RevokedCertParams {
-            serial_number: it.serial_number.clone(),
+        let revoked = revoked.iter().map(|issued| RevokedCertParams {
+            serial_number: issued.serial_number.clone(),
             revocation_time: date_time_ymd(2020, 1, 1),
             reason_code: None,
             invalidity_date: None,
@@ -81,7 +84,7 @@ impl Authority {
         let list = list
             .signed_by(&self.issuer)
             .expect("signing should succeed");
-        let path = self.folder.join("revoked.pem");
+        let path = self.dir.join("revoked.pem");
         let text = list.pem().expect("CRL should encode as PEM");
         fs::write(&path, text).expect("write should succeed");
         path
@@ -119,8 +122,8 @@ impl Authority {
         let certificate = params.signed_by(&key, &self.issuer);
         let certificate = certificate.expect("signing should succeed").pem();
         let issued = Issued {
-            certificate: self.folder.join(format!("{name}.pem")),
-            key: self.folder.join(format!("{name}.key")),
+            certificate: self.dir.join(format!("{name}.pem")),
+            key: self.dir.join(format!("{name}.key")),
             serial_number,
         };
         fs::write(&issued.certificate, certificate).expect("write should succeed");
