@@ -2,10 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::links::link_definitions;
 use crate::repository::{files, read};
 
 const GUIDES: &str = "library/littleraft/guide";
+
+/// Returns the label and the target of each line of the form `[label]: target`.
+fn link_definitions(page: &str) -> impl Iterator<Item = (&str, &str)> {
+    let lines = page.lines().filter_map(|line| line.strip_prefix('['));
+    lines.filter_map(|line| line.split_once("]: "))
+}
 
 /// Converts a target such as `on-disk.md#anchor` to `crate::guide::on_disk#anchor`.
 fn rustdoc_target(target: &str) -> String {

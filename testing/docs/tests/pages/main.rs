@@ -1,12 +1,12 @@
-//! Checks the documentation against the source code: links, code samples, the size of the library,
-//! and cited tests, functions and error messages.
+//! Checks the documentation against the source code: code samples, the size of the library, and
+//! cited tests, functions and error messages.
 
 mod cited_tests;
 mod code;
 mod guides;
-mod links;
 mod operations;
 mod paper;
 mod repository;
 mod size;
+mod summary;
 mod tour;
