@@ -12,23 +12,23 @@ import urllib.request
 import libsql
 
 sys.path += ["compat", "sql/compat"]
-from clients import ask as ask_sql
+from clients import execute
 from three import Three
 
 
 def jobs(three):
-    def ask(request, port=three.port):
+    def send(request, port=three.port):
         with socket.create_connection(("127.0.0.1", port)) as client:
             client.sendall(request)
             return client.makefile("rb").readline()
 
     while True:
         try:
-            assert ask(b"put 0 0 60 2\r\nok\r\n") == b"INSERTED 1\r\n"
+            assert send(b"put 0 0 60 2\r\nok\r\n") == b"INSERTED 1\r\n"
             break
         except OSError:
             time.sleep(0.1)
-    ask(b"delete 1\r\n")
+    send(b"delete 1\r\n")
     largest = b"x" * 65_535
     for request, answer in [
         (b"put 0 0 60 65535\r\n" + largest + b"\r\n", b"INSERTED 2\r\n"),
@@ -39,11 +39,11 @@ def jobs(three):
         (b"reserve-with-timeout 4294967296\r\n", b"BAD_FORMAT\r\n"),
         (b"use " + b"x" * 201 + b"\r\n", b"BAD_FORMAT\r\n"),
     ]:
-        assert ask(request) == answer, (request[:40], ask(request))
+        assert send(request) == answer, (request[:40], send(request))
 
     # Neither a blocking request nor `quit` delays the response to the previous request.
-    assert ask(b"list-tube-used\r\nquit\r\n") == b"USING default\r\n"
-    assert ask(b"watch nothing\r\nignore default\r\nreserve\r\n") == b"WATCHING 2\r\n"
+    assert send(b"list-tube-used\r\nquit\r\n") == b"USING default\r\n"
+    assert send(b"watch nothing\r\nignore default\r\nreserve\r\n") == b"WATCHING 2\r\n"
     # A truncated request creates no job.
     with socket.create_connection(("127.0.0.1", three.port)) as client:
         client.sendall(b"put 0 0 60 100\r\nhalf")
@@ -51,11 +51,11 @@ def jobs(three):
     with socket.create_connection(("127.0.0.1", three.port)) as client:
         client.sendall(b"reserve\r\n")
         assert client.makefile("rb").readline() == b"RESERVED 2 65535\r\n"
-    assert ask(b"reserve-with-timeout 10\r\n", three.port + 1) == b"RESERVED 2 65535\r\n"
+    assert send(b"reserve-with-timeout 10\r\n", three.port + 1) == b"RESERVED 2 65535\r\n"
     # The job stays reserved until the disconnect is committed.
-    while ask(b"delete 2\r\n", three.port + 2) == b"NOT_FOUND\r\n":
+    while send(b"delete 2\r\n", three.port + 2) == b"NOT_FOUND\r\n":
         time.sleep(0.1)
-    assert ask(b"peek-ready\r\n") == b"NOT_FOUND\r\n"
+    assert send(b"peek-ready\r\n") == b"NOT_FOUND\r\n"
     print("jobs: all invalid requests were rejected")
 
 
@@ -118,8 +118,8 @@ def sql(three):
         except urllib.error.HTTPError as error:
             return json.load(error)
 
-    ask_sql(url, "CREATE TABLE t (a INTEGER UNIQUE, b TEXT)")
-    ask_sql(url, "INSERT INTO t VALUES (1, 'one')")
+    execute(url, "CREATE TABLE t (a INTEGER UNIQUE, b TEXT)")
+    execute(url, "INSERT INTO t VALUES (1, 'one')")
     for body, code in [
         (b"{", "REQUEST_INVALID"),
         (b'{"requests": 5}', "REQUEST_INVALID"),
@@ -153,10 +153,10 @@ def sql(three):
     lost = libsql.connect(url, auth_token="")
     lost.execute("DELETE FROM t")
     started_at = time.time()
-    ask_sql(url, "UPDATE t SET b = 'still one'")
+    execute(url, "UPDATE t SET b = 'still one'")
     assert time.time() - started_at < 8
     for port in three.ports():
-        assert ask_sql(f"http://127.0.0.1:{port}", "SELECT a, b FROM t") == [(1, "still one")]
+        assert execute(f"http://127.0.0.1:{port}", "SELECT a, b FROM t") == [(1, "still one")]
     print("sql: all invalid requests were rejected")
 
 

@@ -88,7 +88,7 @@ class Three:
     def ports(self):
         return [self.port, self.port + 1, self.port + 2]
 
-    def said(self):
+    def output(self):
         """Returns the standard error output of the replicas."""
         return pathlib.Path(self.errors.name).read_text()
 

@@ -14,12 +14,12 @@ export async function serve({ mode = 'watch', port = 0, events = 56, every = 150
   const group = { term: termAfter(events), ...options, entries: 12345 };
   const streams = new Set();
   let done = past(events, Date.now() - 1000, options);
-  const tell = (response, value) => response.write(`data: ${JSON.stringify(value)}\n\n`);
+  const send = (response, value) => response.write(`data: ${JSON.stringify(value)}\n\n`);
   const beat = setInterval(() => {
     group.entries += 3;
     const frame = frameAt(Date.now(), { ...group, events: group.news?.splice(0) });
     if (frame.events?.length) done.push(frame);
-    streams.forEach(stream => tell(stream, frame));
+    streams.forEach(stream => send(stream, frame));
   }, every);
 
   const act = ({ action, replica, key, value }) => {
@@ -52,7 +52,7 @@ export async function serve({ mode = 'watch', port = 0, events = 56, every = 150
     }
     if (path === 'frames') {
       response.writeHead(200, { 'Content-Type': 'text/event-stream' });
-      done.forEach(frame => tell(response, frame));
+      done.forEach(frame => send(response, frame));
       streams.add(response);
       return request.on('close', () => streams.delete(response));
     }

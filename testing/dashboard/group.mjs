@@ -28,18 +28,18 @@ export function frameAt(time, { size = 3, down = [], long = false, leader, behin
   return { time, replicas, ...(events ? { events } : {}) };
 }
 
-const say = (at, kind, en, zh, is_cause = false) => (time => ({ time, replica: at === null ? undefined : idOf(at), kind, is_cause, text: { en, zh } }));
+const event = (at, kind, en, zh, is_cause = false) => (time => ({ time, replica: at === null ? undefined : idOf(at), kind, is_cause, text: { en, zh } }));
 
 /** The events of one failover and the old leader's return. `term` is the old leader's term. */
 export const story = (old, next, term) => [
-  say(2, 'data', 'took 48 ms to flush its log.', '刷盘用了 48 毫秒。'),
-  say(old, 'remark', 'was killed.', '被杀死。', true),
-  say(next, 'trouble', `lost its connection to ${idOf(old)}.`, `与 ${idOf(old)} 的连接断开。`),
-  say(next, 'election', `asks for votes in term ${term + 1}, because it has heard nothing from ${idOf(old)} for 312 ms.`, `在任期 ${term + 1} 请求投票，因为 312 毫秒没有听到 ${idOf(old)} 的消息。`, true),
-  say(2, 'election', `votes for ${idOf(next)} in term ${term + 1}.`, `在任期 ${term + 1} 投票给 ${idOf(next)}。`),
-  say(next, 'election', `leads term ${term + 1}, with 2 of 3 votes.`, `在任期 ${term + 1} 当选领导者，获得 3 票中的 2 票。`),
-  say(old, 'remark', 'was started.', '已启动。'),
-  say(old, 'data', 'has all entries of the leader.', '已有领导者的全部日志。'),
+  event(2, 'data', 'took 48 ms to flush its log.', '刷盘用了 48 毫秒。'),
+  event(old, 'remark', 'was killed.', '被杀死。', true),
+  event(next, 'trouble', `lost its connection to ${idOf(old)}.`, `与 ${idOf(old)} 的连接断开。`),
+  event(next, 'election', `asks for votes in term ${term + 1}, because it has heard nothing from ${idOf(old)} for 312 ms.`, `在任期 ${term + 1} 请求投票，因为 312 毫秒没有听到 ${idOf(old)} 的消息。`, true),
+  event(2, 'election', `votes for ${idOf(next)} in term ${term + 1}.`, `在任期 ${term + 1} 投票给 ${idOf(next)}。`),
+  event(next, 'election', `leads term ${term + 1}, with 2 of 3 votes.`, `在任期 ${term + 1} 当选领导者，获得 3 票中的 2 票。`),
+  event(old, 'remark', 'was started.', '已启动。'),
+  event(old, 'data', 'has all entries of the leader.', '已有领导者的全部日志。'),
 ];
 const STEPS = 8;
 

@@ -6,7 +6,7 @@ import sys
 import time
 
 sys.path += ["compat", "jobs/compat"]
-from many import ask_all, connect
+from many import send_all, connect
 from three import Three
 
 CLIENTS = 1_000
@@ -29,12 +29,12 @@ def main(count, size):
     put = f"put 0 0 60 {size}\r\n".encode() + b"x" * size + b"\r\n"
     with Three("jobs", 11520) as three:
         clients = [connect(three.port + number % 3) for number in range(CLIENTS)]
-        ask_all(clients, b"list-tube-used\r\n")
+        send_all(clients, b"list-tube-used\r\n")
         print(f"memory and disk usage per replica, in MiB: {used(three)}", flush=True)
-        jobs = [[job for _, job in ask_all(clients, put)] for _ in range(count // CLIENTS)]
+        jobs = [[job for _, job in send_all(clients, put)] for _ in range(count // CLIENTS)]
         print(f"with {count:,} jobs of {size} bytes: {used(three)}", flush=True)
         for some in jobs:
-            answers = ask_all(clients, [b"delete " + job + b"\r\n" for job in some])
+            answers = send_all(clients, [b"delete " + job + b"\r\n" for job in some])
             assert answers == [[b"DELETED"]] * CLIENTS
         print(f"after deleting all jobs: {used(three)}", flush=True)
         started_at = time.time()

@@ -14,7 +14,7 @@ def connect(port):
             time.sleep(0.1)
 
 
-def ask_all(clients, requests):
+def send_all(clients, requests):
     """Sends one request per client before reading any response. `requests` is a list, or a
     single request for all clients. Returns the words of each response.
     """

@@ -29,11 +29,11 @@ class Side:
                 time.sleep(0.1)
         # A response guarantees that the server has registered the connection.
         for client in range(3):
-            self.ask(client, b"list-tube-used\r\n")
+            self.send(client, b"list-tube-used\r\n")
         for tube in TUBES:
-            self.ask(3, f"watch {tube}\r\n".encode())
+            self.send(3, f"watch {tube}\r\n".encode())
 
-    def ask(self, client, request):
+    def send(self, client, request):
         connection, answers = self.clients[client]
         connection.sendall(request)
         answer = answers.readline()
@@ -88,7 +88,7 @@ def main(seeds):
                 for number in range(2000):
                     client, text = chance.randrange(3), random_request(chance)
                     request = text.encode() + b"\r\n"
-                    answers = [comparable(side.ask(client, request)) for side in [theirs, ours]]
+                    answers = [comparable(side.send(client, request)) for side in [theirs, ours]]
                     if answers[0] != answers[1]:
                         sys.exit(f"seed {seed}, request {number}: {text[:60]!r}\nbeanstalkd: {answers[0]}\nours: {answers[1]}")
             finally:

@@ -47,7 +47,7 @@ def connections(ports):
     """Yields connections to the replicas in round-robin order."""
     for port in itertools.cycle(ports):
         try:
-            yield greenstalk.Client(("127.0.0.1", port), use="results", watch="pieces")
+            yield greenstalk.Client(("127.0.0.1", port), use="results", watch="chunks")
         except OSError:
             time.sleep(0.1)
 
@@ -149,25 +149,25 @@ def kill_leaders(show, clients):
 def collect(show, clients):
     client = next(clients)
     client.watch("results")
-    client.ignore("pieces")
+    client.ignore("chunks")
     while not show.is_complete():
         try:
             job = client.reserve()
-            piece, rows = json.loads(job.body)
-            show.repeated += piece in show.results
-            show.results[piece] = rows
+            chunk, rows = json.loads(job.body)
+            show.repeated += chunk in show.results
+            show.results[chunk] = rows
             client.delete(job)
         except (OSError, greenstalk.Error):
             client = next(clients)
             client.watch("results")
-            client.ignore("pieces")
+            client.ignore("chunks")
 
 
 def add_up(results):
     """Adds up the partial results of each query."""
     sums = {}
-    for piece, rows in results.items():
-        query, _ = json.loads(piece)
+    for chunk, rows in results.items():
+        query, _ = json.loads(chunk)
         for group, *values in rows:
             values = [decimal.Decimal(value) for value in values]
             before = sums.get((query, group), [0] * len(values))
@@ -182,10 +182,10 @@ def main():
         subprocess.run([tpchgen, "parquet", *options], check=True)
         clients = connections(three.ports())
         client = next(clients)
-        client.use("pieces")
-        pieces = [(query, str(file)) for query in QUERIES for file in sorted(pathlib.Path(directory).rglob("*.parquet"))]
-        for piece in pieces:
-            client.put(json.dumps(piece), ttr=TIME_TO_RUN)
+        client.use("chunks")
+        chunks = [(query, str(file)) for query in QUERIES for file in sorted(pathlib.Path(directory).rglob("*.parquet"))]
+        for chunk in chunks:
+            client.put(json.dumps(chunk), ttr=TIME_TO_RUN)
 
         workers = [Worker(three.ports(), number) for number in range(WORKERS)]
         show = Show(three, workers)

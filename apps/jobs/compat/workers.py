@@ -11,7 +11,7 @@ import time
 import greenstalk
 
 sys.path += ["compat", "jobs/compat"]
-from many import ask_all, connect
+from many import send_all, connect
 from three import Three
 
 WORKERS = 10_000
@@ -57,7 +57,7 @@ def main():
 
         workers = send_workers(three.ports())
         waiting = [0]
-        while sum(waiting) < WORKERS * 2 // 3 + FILES // 2 or WARNING not in three.said():
+        while sum(waiting) < WORKERS * 2 // 3 + FILES // 2 or WARNING not in three.output():
             time.sleep(0.1)
             waiting = [client.stats()["current-waiting"] for client in clients]
         print(f"{sum(waiting):,} of {WORKERS:,} workers are waiting for a job, the rest are in the listen backlog", flush=True)
@@ -65,11 +65,11 @@ def main():
 
         started_at = time.time()
         for _ in range(WORKERS // PRODUCERS):
-            answers = ask_all(producers, b"put 0 0 60 4\r\nwork\r\n")
+            answers = send_all(producers, b"put 0 0 60 4\r\nwork\r\n")
             assert all(word == b"INSERTED" for word, _ in answers)
         work_off(workers)
         print(f"all workers received a job within {time.time() - started_at:.1f} s of the first put")
-        assert three.said().count(WARNING) == 1, three.said()
+        assert three.output().count(WARNING) == 1, three.output()
 
 
 main()

@@ -27,7 +27,7 @@ LINES = 1_000_000
 MEMORY_MIB_MAX = 400
 
 
-def ask(path, body=None, **headers):
+def send(path, body=None, **headers):
     headers = {"Authorization": "Bearer secret", **{name.replace("_", "-"): value for name, value in headers.items()}}
     request = urllib.request.Request(f"http://127.0.0.1:{PORT}/{path}", body, headers)
     try:
@@ -40,13 +40,13 @@ def ask(path, body=None, **headers):
 def push(values):
     """Pushes lines like Fluent Bit with `compress gzip`."""
     body = json.dumps({"streams": [{"stream": {"source": "fluent-bit"}, "values": values}]}).encode()
-    return ask("loki/api/v1/push", gzip.compress(body, 1), Content_Type="application/json", Content_Encoding="gzip")
+    return send("loki/api/v1/push", gzip.compress(body, 1), Content_Type="application/json", Content_Encoding="gzip")
 
 
 def query(path, **parameters):
     """Sends a query like Grafana."""
     flags = {"X_Loki_Response_Encoding_Flags": "categorize-labels"}
-    status, answer = ask(f"loki/api/v1/{path}?{urllib.parse.urlencode(parameters)}", **flags)
+    status, answer = send(f"loki/api/v1/{path}?{urllib.parse.urlencode(parameters)}", **flags)
     assert status == 200, (parameters, answer)
     return json.loads(answer)["data"]
 
@@ -74,16 +74,16 @@ def test_clients():
     assert status == 400 and "total ignored: 1 out of 3" in reason, reason
     lines = query("query_range", query='{source="fluent-bit"} | trace_id="7"')["result"]
     assert [value[1:] for stream in lines for value in stream["values"]] == [["too", {"structuredMetadata": {"detected_level": "unknown", "trace_id": "7"}}]]
-    status, reason = ask("loki/api/v1/push", b"{}", Authorization="Bearer guessed", Content_Type="application/json")
+    status, reason = send("loki/api/v1/push", b"{}", Authorization="Bearer guessed", Content_Type="application/json")
     assert status == 401, reason
 
 
 def test_opentelemetry(format, compression):
     command = ["node", HERE / "opentelemetry.js", str(PORT), "secret", format, compression, str(OPENTELEMETRY)]
-    said = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
+    output = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
     # The exporter can parse our responses: its only warning is about the line that is too old.
-    [complaint] = said.splitlines()
-    assert '"rejectedLogRecords":1,' in complaint and "too old" in complaint, said
+    [complaint] = output.splitlines()
+    assert '"rejectedLogRecords":1,' in complaint and "too old" in complaint, output
     service = f"{format}-{compression}"
     [stream] = query("query_range", query=f'{{service_name="{service}"}}', limit=5_000, direction="forward")["result"]
     assert stream["stream"] == {"service_name": service, "k8s_pod_name": "shop-7"}, stream["stream"]
@@ -129,7 +129,7 @@ def main():
         replica = subprocess.Popen(command, stdin=subprocess.PIPE)
         while True:
             try:
-                if ask("ready")[0] == 200:
+                if send("ready")[0] == 200:
                     break
             except OSError:
                 pass

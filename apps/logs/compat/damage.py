@@ -13,7 +13,7 @@ from three import Three
 LINES = 2_000
 
 
-def ask(port, path, body=None):
+def send(port, path, body=None):
     """Retries a request until the replica responds."""
     while True:
         try:
@@ -26,7 +26,7 @@ def ask(port, path, body=None):
 
 
 def lines(port):
-    streams = json.loads(ask(port, "loki/api/v1/query_range?query={}&limit=100000&direction=forward"))["data"]["result"]
+    streams = json.loads(send(port, "loki/api/v1/query_range?query={}&limit=100000&direction=forward"))["data"]["result"]
     return [text for stream in streams for _, text in stream["values"]]
 
 
@@ -44,12 +44,12 @@ def flip_bit(directory, text):
 
 def main():
     with Three("logs", 11510) as three:
-        leader = int(ask(three.port, "ready").split()[2])
+        leader = int(send(three.port, "ready").split()[2])
         expected = [f"line {number}" for number in range(LINES)]
         for text in expected:
             values = [[str(time.time_ns()), text]]
             body = {"streams": [{"stream": {"app": "test"}, "values": values}]}
-            ask(three.port, "loki/api/v1/push", json.dumps(body).encode())
+            send(three.port, "loki/api/v1/push", json.dumps(body).encode())
 
         damaged = leader % 3 + 1
         subprocess.run(["kill", "-9", str(three.processes[damaged])], check=True)

@@ -54,7 +54,7 @@ FROM lines GROUP BY ALL"""
 own = threading.local()
 
 
-def ask(method, path, body=None):
+def send(method, path, body=None):
     if not hasattr(own, "connection"):
         own.connection = http.client.HTTPConnection("127.0.0.1", PORT, timeout=300)
     own.connection.request(method, path, body, {"Content-Type": "application/json"} if body else {})
@@ -82,7 +82,7 @@ def fill():
 
     def push(number):
         request, size = body(begin, step, number * STEP)
-        ask("POST", "/loki/api/v1/push", request)
+        send("POST", "/loki/api/v1/push", request)
         return size
 
     with concurrent.futures.ThreadPoolExecutor(3) as pool:
@@ -97,7 +97,7 @@ def start(directory):
     while True:
         try:
             own.__dict__.clear()
-            ask("GET", "/ready")
+            send("GET", "/ready")
             return replica
         except (OSError, AssertionError):
             time.sleep(0.1)
@@ -109,7 +109,7 @@ def query(query):
     # The extra hour accounts for the time spent loading the data.
     parameters = {"query": query, "start": now - DAY - HOUR, "end": now, "limit": 1000, "direction": "backward", "step": "300"}
     begin = time.monotonic()
-    answer = ask("GET", f"/loki/api/v1/query_range?{urllib.parse.urlencode(parameters)}")
+    answer = send("GET", f"/loki/api/v1/query_range?{urllib.parse.urlencode(parameters)}")
     seconds = time.monotonic() - begin
     return json.loads(answer)["data"]["result"], seconds
 
@@ -139,7 +139,7 @@ def measure(directory, text):
     forget(directory)
     replica = start(directory)
     # This request returns once the replica has applied its log.
-    ask("GET", "/loki/api/v1/labels")
+    send("GET", "/loki/api/v1/labels")
     first = query(text)[1]
     before = processor(replica)
     others = [query(text)[1] for _ in range(ROUNDS)]

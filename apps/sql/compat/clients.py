@@ -33,10 +33,10 @@ class Database(Three):
 
     def leader(self):
         """Returns the replica that most recently logged that it is the leader."""
-        return int(re.findall(r"replica (\d+) is the leader", self.said())[-1])
+        return int(re.findall(r"replica (\d+) is the leader", self.output())[-1])
 
 
-def ask(url, sql):
+def execute(url, sql):
     """Retries a statement until it succeeds."""
     while True:
         try:
@@ -61,7 +61,7 @@ class Unavailable(OSError):
 
 
 class Connection:
-    """A connection to one replica. Unlike `ask`, it never retries, and raises on every failure."""
+    """A connection to one replica. It never retries, and raises on every failure."""
 
     def __init__(self, port, token=None):
         self.http = http.client.HTTPConnection("127.0.0.1", port, timeout=120)
@@ -118,6 +118,6 @@ def start_load(port, sql, names=(), **options):
 
 
 def figures(load):
-    said, _ = load.communicate(timeout=300)
+    output, _ = load.communicate(timeout=300)
     assert load.returncode == 0, "a request failed"
-    return json.loads(said)
+    return json.loads(output)

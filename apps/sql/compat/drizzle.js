@@ -7,7 +7,7 @@ const { int, sqliteTable, text } = require("drizzle-orm/sqlite-core");
 const { eq } = require("drizzle-orm");
 const { isDocumented, pause } = require("./errors.js");
 
-const [url, folder] = process.argv.slice(2);
+const [url, directory] = process.argv.slice(2);
 let isOver = false;
 process.stdin.on("end", () => { isOver = true; }).resume();
 
@@ -27,14 +27,14 @@ function writeMigration() {
     "CREATE UNIQUE INDEX `users_table_email_unique` ON `users_table` (`email`);",
   ];
   const entry = { idx: 0, version: "6", when: Date.now(), tag: "0000_users", breakpoints: true };
-  fs.mkdirSync(`${folder}/meta`, { recursive: true });
-  fs.writeFileSync(`${folder}/0000_users.sql`, statements.join("\n--> statement-breakpoint\n"));
-  fs.writeFileSync(`${folder}/meta/_journal.json`, JSON.stringify({ version: "7", dialect: "sqlite", entries: [entry] }));
+  fs.mkdirSync(`${directory}/meta`, { recursive: true });
+  fs.writeFileSync(`${directory}/0000_users.sql`, statements.join("\n--> statement-breakpoint\n"));
+  fs.writeFileSync(`${directory}/meta/_journal.json`, JSON.stringify({ version: "7", dialect: "sqlite", entries: [entry] }));
 }
 
 async function firstSteps(db) {
   writeMigration();
-  await migrate(db, { migrationsFolder: folder });
+  await migrate(db, { migrationsFolder: directory });
   const user = { name: "John", age: 30, email: "john@example.com", isNew: true, since: new Date(5) };
   await db.insert(usersTable).values(user);
   assert.deepStrictEqual(await db.select().from(usersTable), [{ id: 1, ...user }]);

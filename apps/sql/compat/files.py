@@ -6,7 +6,7 @@ import pathlib
 import sqlite3
 import urllib.request
 
-from clients import Database, ask
+from clients import Database, execute
 
 ROWS = 20_000
 
@@ -27,16 +27,16 @@ def dump(file):
 def main():
     with Database(11570) as three:
         path = pathlib.Path(three.dir.name, "file.sqlite")
-        ask(three.url, "CREATE TABLE before (x)")
+        execute(three.url, "CREATE TABLE before (x)")
         before = make(path)
         url = f"http://127.0.0.1:{three.port + 1}/file"
         urllib.request.urlopen(urllib.request.Request(url, path.read_bytes(), method="PUT"), timeout=60)
-        assert ask(three.url, "SELECT name FROM sqlite_schema ORDER BY name") == [("i",), ("t",)]
+        assert execute(three.url, "SELECT name FROM sqlite_schema ORDER BY name") == [("i",), ("t",)]
 
         # Each statement runs as one transaction that changes nearly all pages.
         for change in ["UPDATE t SET y = zeroblob(1900), x = x || '!'", "DELETE FROM t WHERE id % 5 = 0"]:
             before.execute(change)
-            ask(three.url, change)
+            execute(three.url, change)
         before.commit()
         for port in three.ports():
             with urllib.request.urlopen(f"http://127.0.0.1:{port}/file", timeout=60) as answer:

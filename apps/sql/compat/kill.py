@@ -26,9 +26,9 @@ def main():
             for name, client in clients.items():
                 assert client.poll() is None, f"{name} failed"
         for name, client in clients.items():
-            said, _ = client.communicate(timeout=60)
+            output, _ = client.communicate(timeout=60)
             assert client.returncode == 0, f"{name} failed"
-            print(f"{name}: {json.loads(said)}")
+            print(f"{name}: {json.loads(output)}")
         print(f"{three.kills} leaders killed, and no request returned a wrong result")
 
 

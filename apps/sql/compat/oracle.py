@@ -6,7 +6,7 @@ import random
 import sqlite3
 
 import libsql
-from clients import Database, ask
+from clients import Database, execute
 
 STATEMENTS = 3_000
 
@@ -39,7 +39,7 @@ def run(connection, sql):
 
 def main():
     with Database(11560) as three:
-        ask(three.url, "SELECT 1")
+        execute(three.url, "SELECT 1")
         replicas = [libsql.connect(f"http://127.0.0.1:{port}", auth_token="") for port in three.ports()]
         plain = sqlite3.connect(":memory:")
         chance = random.Random(1)

@@ -8,7 +8,7 @@ import subprocess
 import sys
 import tempfile
 
-from clients import Database, ask, figures, leader_among, start_load
+from clients import Database, execute, figures, leader_among, start_load
 
 sys.path.append("compat")
 from figures import show, spread
@@ -27,8 +27,8 @@ def servers(ours=(), theirs=()):
         sqld = subprocess.Popen([*theirs, *command], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:
             for url in [three.url, f"http://127.0.0.1:{PORT}"]:
-                ask(url, "CREATE TABLE IF NOT EXISTS events (id INTEGER PRIMARY KEY, value INTEGER)")
-                ask(url, f"INSERT INTO events (value) SELECT value FROM json_each('{list(range(1000))}')")
+                execute(url, "CREATE TABLE IF NOT EXISTS events (id INTEGER PRIMARY KEY, value INTEGER)")
+                execute(url, f"INSERT INTO events (value) SELECT value FROM json_each('{list(range(1000))}')")
             leader = leader_among(three.ports())
             yield leader, PORT, next(port for port in three.ports() if port != leader)
         finally:

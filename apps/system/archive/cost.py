@@ -34,8 +34,8 @@ def keep_pace(name, cluster, minutes):
 
 def greatest_rate(cluster):
     endpoints = ",".join(member.endpoint for member in cluster.members)
-    said = subprocess.run(["etcdctl", "--endpoints", endpoints, "check", "perf", "--load=xl"], capture_output=True, text=True)
-    return int(re.search(r"(\d+) writes/s", said.stdout)[1])
+    check = subprocess.run(["etcdctl", "--endpoints", endpoints, "check", "perf", "--load=xl"], capture_output=True, text=True)
+    return int(re.search(r"(\d+) writes/s", check.stdout)[1])
 
 
 with Scene() as scene:

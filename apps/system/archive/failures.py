@@ -7,7 +7,7 @@ import os
 import signal
 import time
 
-from fixtures import Cluster, Load, Scene, encoded, pairs, spelled, until
+from fixtures import Cluster, Load, Scene, encoded, pairs, rfc3339, until
 
 URL = "s3://past/failures"
 
@@ -21,17 +21,17 @@ def has_all(scene, cluster):
     return got.returncode == 0 and pairs(json.loads(got.stdout)) == cluster.members[0].keys()[0]
 
 
-def try_fault(scene, cluster, name, begin, end, is_told=True):
+def try_fault(scene, cluster, name, begin, end, is_reported=True):
     load, before = Load(cluster, rate=100), cluster.writer().log.read_text()
     begin()
-    if is_told:
+    if is_reported:
         until("the status", lambda: is_behind(cluster))
-    said = until("a warning", lambda: [line for line in cluster.writer().log.read_text()[len(before) :].splitlines() if "WARN" in line and "archive" in line])
+    warnings = until("a warning", lambda: [line for line in cluster.writer().log.read_text()[len(before) :].splitlines() if "WARN" in line and "archive" in line])
     end()
     load.end()
     assert load.writes and not load.failures, f"{len(load.failures)} writes failed: {load.failures[:3]}"
     until("archiving to resume", lambda: has_all(scene, cluster) and not is_behind(cluster))
-    print(f"{name}: {len(load.writes)} writes, none failed\n    {said[0].split(': ', 1)[1]}", flush=True)
+    print(f"{name}: {len(load.writes)} writes, none failed\n    {warnings[0].split(': ', 1)[1]}", flush=True)
 
 
 def overflow_the_log(scene, cluster):
@@ -54,7 +54,7 @@ def check_gap(scene, cluster, lost):
     kept = sum(file.stat().st_size for file in cluster.members[0].data.glob("*.wal"))
     assert kept < 400_000_000, f"the log has {kept} bytes"
     assert "GAP" in scene.run("archive", "list", "--archive-url", URL).stdout
-    refused = scene.run("snapshot", "restore", URL, "--dry-run", "--at", spelled(lost), check=False)
+    refused = scene.run("snapshot", "restore", URL, "--dry-run", "--at", rfc3339(lost), check=False)
     assert refused.returncode and "has a gap after" in refused.stderr, refused
     print(f"    of 400 MB, the log has kept {kept // 1_000_000}\n    {refused.stderr}", end="", flush=True)
 
@@ -74,15 +74,15 @@ def try_credentials(scene, cluster):
 
 with Scene() as scene:
     cluster = Cluster(scene, "m", URL, ["--archive-max-lag=200ms"])
-    tell, during = lambda number: scene.store.process.send_signal(number), []
-    try_fault(scene, cluster, "slow", lambda: tell(signal.SIGSTOP), lambda: tell(signal.SIGCONT))
+    send_signal, during = lambda number: scene.store.process.send_signal(number), []
+    try_fault(scene, cluster, "slow", lambda: send_signal(signal.SIGSTOP), lambda: send_signal(signal.SIGCONT))
     assert "GAP" not in scene.run("archive", "list", "--archive-url", URL).stdout
     try_fault(scene, cluster, "long outage", lambda: overflow_the_log(scene, cluster) or during.append(time.time()), lambda: start_store(scene))
     check_gap(scene, cluster, during[0])
     # SeaweedFS makes a bucket read-only when it exceeds its quota.
     read_only = lambda change: scene.shell(f"fs.configure -locationPrefix /buckets/past/ {change} -apply")
     try_fault(scene, cluster, "full", lambda: read_only("-readOnly"), lambda: read_only("-delete"))
-    try_fault(scene, cluster, "no bucket", lambda: scene.shell("lock\ns3.bucket.delete -name past\nunlock"), scene.make_bucket, is_told=False)
+    try_fault(scene, cluster, "no bucket", lambda: scene.shell("lock\ns3.bucket.delete -name past\nunlock"), scene.make_bucket, is_reported=False)
 
     try_credentials(scene, cluster)
     print("ok")

@@ -19,7 +19,7 @@ KEYS = 10_000
 until = functools.partial(launcher.until, timeout=90)
 
 
-def spelled(seconds):
+def rfc3339(seconds):
     return datetime.datetime.fromtimestamp(seconds, datetime.UTC).isoformat()
 
 
@@ -92,15 +92,15 @@ def pairs(answer):
 
 
 class Cluster(launcher.Cluster):
-    """Three members. If `moment` is given, they are first restored from the archive."""
+    """Three members. If `restore_flags` is given, they are first restored from the archive."""
 
-    def __init__(self, scene, name, url=None, flags=(), moment=None):
+    def __init__(self, scene, name, url=None, flags=(), restore_flags=None):
         super().__init__(names=[])
         scene.push(self)
         for member in [Member(self, f"{name}{number}") for number in range(3)]:
-            if moment is not None:
-                self.history = scene.run("snapshot", "restore", url, *member.identity(), *moment).stdout.split("`--timeline ")[1][:16]
-                moment = ["--timeline", self.history]
+            if restore_flags is not None:
+                self.history = scene.run("snapshot", "restore", url, *member.identity(), *restore_flags).stdout.split("`--timeline ")[1][:16]
+                restore_flags = ["--timeline", self.history]
             archive = ["--archive-url", url, *scene.key] if url else []
             member.start(PROGRAM, "serve", *archive, *flags)
         for member in self.members:

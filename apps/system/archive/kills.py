@@ -8,27 +8,27 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from fixtures import Cluster, Load, Scene, pairs, spelled, until
+from fixtures import Cluster, Load, Scene, pairs, rfc3339, until
 
-KILLS, MOMENTS = map(int, [*sys.argv[1:], *["20", "100"][len(sys.argv) - 1 :]])
+KILLS, POINTS = map(int, [*sys.argv[1:], *["20", "100"][len(sys.argv) - 1 :]])
 URL = "s3://past/kills"
 # The allowed skew between the cluster's clock and the host's clock. The two can differ because a
 # new leader initializes the cluster's clock from messages that may have been delayed.
 CLOCKS_APART = 0.2
 
 
-def archived(scene, *moment):
+def archived(scene, *flags):
     """Returns all keys at a point in time, and their revision."""
-    answer = json.loads(scene.run("archive", "get", "--prefix", "", "-w", "json", "--archive-url", URL, *moment).stdout)
+    answer = json.loads(scene.run("archive", "get", "--prefix", "", "-w", "json", "--archive-url", URL, *flags).stdout)
     return pairs(answer), answer["header"]["revision"]
 
 
-def check_moment(scene, cluster, writes, moment):
-    keys, revision = archived(scene, "--at", spelled(moment))
-    least = max((written for _, acknowledged, written in writes if acknowledged < moment - CLOCKS_APART), default=1)
-    too_high = min((written for sent, _, written in writes if sent > moment + CLOCKS_APART), default=revision + 1)
-    assert least <= revision < too_high, f"{spelled(moment)} has revision {revision}; expected {least} to {too_high - 1}"
-    assert keys == cluster.members[0].keys(revision)[0], f"the keys at {spelled(moment)} differ"
+def check_point(scene, cluster, writes, point):
+    keys, revision = archived(scene, "--at", rfc3339(point))
+    least = max((written for _, acknowledged, written in writes if acknowledged < point - CLOCKS_APART), default=1)
+    too_high = min((written for sent, _, written in writes if sent > point + CLOCKS_APART), default=revision + 1)
+    assert least <= revision < too_high, f"{rfc3339(point)} has revision {revision}; expected {least} to {too_high - 1}"
+    assert keys == cluster.members[0].keys(revision)[0], f"the keys at {rfc3339(point)} differ"
 
 
 def kill_writers(cluster):
@@ -60,9 +60,9 @@ def kill_all(scene, cluster, load):
     return killed - min(lost, default=killed)
 
 
-def restore_twice(scene, moment):
-    (keys, _), highest = archived(scene, "--at", spelled(moment)), archived(scene)[1]
-    copies = [Cluster(scene, name, URL, moment=["--at", spelled(moment)]) for name in ["first", "second"]]
+def restore_twice(scene, point):
+    (keys, _), highest = archived(scene, "--at", rfc3339(point)), archived(scene)[1]
+    copies = [Cluster(scene, name, URL, restore_flags=["--at", rfc3339(point)]) for name in ["first", "second"]]
     for copy in copies:
         found, revision = copy.members[2].keys()
         assert found == keys and revision > highest, f"timeline {copy.history} starts with the wrong keys or revision ({revision})"
@@ -81,9 +81,9 @@ with Scene() as scene:
     lacks = kill_all(scene, cluster, load)
     print(f"{len(load.writes)} writes, {KILLS} kills; after all members were killed, the archive was missing the last {lacks:.2f} s", flush=True)
     assert lacks <= 1
-    moments = [random.uniform(started_at, ended) for _ in range(MOMENTS)]
+    points = [random.uniform(started_at, ended) for _ in range(POINTS)]
     with ThreadPoolExecutor(2) as threads:
-        list(threads.map(lambda moment: check_moment(scene, cluster, load.writes, moment), moments))
-    print(f"all {MOMENTS} points in time have the expected keys", flush=True)
-    restore_twice(scene, moments[0])
+        list(threads.map(lambda point: check_point(scene, cluster, load.writes, point), points))
+    print(f"all {POINTS} points in time have the expected keys", flush=True)
+    restore_twice(scene, points[0])
     print("ok: one point in time was restored twice, and both clusters continue to archive")

@@ -74,7 +74,7 @@ func main() {
 		var answers [2][]float64
 		var both sync.WaitGroup
 		for side, command := range commands {
-			both.Go(func() { answers[side] = scenario.ask(strings.Fields(command)) })
+			both.Go(func() { answers[side] = scenario.execute(strings.Fields(command)) })
 		}
 		both.Wait()
 		for n, measure := range scenario.measures {
@@ -99,8 +99,8 @@ func figure(answer float64) string {
 	return strings.TrimSuffix(fmt.Sprintf("%.1f", answer), ".0")
 }
 
-// ask runs the scenario and returns one result per measure, or NaN if the scenario failed.
-func (s scenario) ask(command []string) (answers []float64) {
+// execute runs the scenario and returns one result per measure, or NaN if the scenario failed.
+func (s scenario) execute(command []string) (answers []float64) {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	c := startCluster(command)

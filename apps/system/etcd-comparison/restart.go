@@ -64,7 +64,7 @@ func emptyMemberJoins(ctx context.Context, c *cluster) []float64 {
 		_, err := others.MemberAdd(ctx, []string{lost.peer})
 		return err == nil
 	})
-	begun, known := time.Now(), writes.confirmed.Load()
+	start, known := time.Now(), writes.confirmed.Load()
 	lost.start("--initial-cluster-state=existing")
 	client := lost.connect(ctx)
 	defer client.Close()
@@ -76,5 +76,5 @@ func emptyMemberJoins(ctx context.Context, c *cluster) []float64 {
 		}
 		return err == nil && answer.Header.Revision >= known
 	})
-	return []float64{missing, time.Since(begun).Seconds()}
+	return []float64{missing, time.Since(start).Seconds()}
 }

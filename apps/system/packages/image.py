@@ -19,14 +19,14 @@ TIMEOUT = 60
 CHROOT = shutil.which("chroot")
 
 
-def unpack(image, folder):
+def unpack(image, directory):
     """Unpacks the image, and returns its settings."""
     with tarfile.open(image) as archive:
         read = lambda name: archive.extractfile(name).read()
         (described,) = json.loads(read("manifest.json"))
         for layer in described["Layers"]:
             with tarfile.open(fileobj=archive.extractfile(layer)) as files:
-                files.extractall(folder, numeric_owner=True)
+                files.extractall(directory, numeric_owner=True)
         return json.loads(read(described["Config"]))["config"]
 
 

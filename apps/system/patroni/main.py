@@ -96,7 +96,7 @@ class Store:
             member.start("ip", "netns", "exec", host.namespace, *command, *(["--witness"] if host is self.witness else []))
         until("a leader", self.leader, timeout=30)
 
-    def ask(self, host, *command):
+    def ctl(self, host, *command):
         """Runs etcdctl and returns its output, which is empty on failure."""
         command = ["etcdctl", "--command-timeout=1s", f"--endpoints={host.address}:2379", *command]
         command = ["ip", "netns", "exec", self.hosts[2].namespace, "env", "ETCDCTL_API=3", *command]
@@ -104,20 +104,20 @@ class Store:
 
     def status(self, host):
         """Returns the member's hexadecimal ID and whether it is the leader."""
-        fields = self.ask(host, "endpoint", "status").split(", ")
+        fields = self.ctl(host, "endpoint", "status").split(", ")
         return (fields[1], fields[4] == "true") if len(fields) > 4 else (None, False)
 
     def leader(self):
         return next((host for host in self.hosts if host is not self.witness and self.status(host)[1]), None)
 
     def healthy(self, host):
-        return host is self.witness or "OK" in self.ask(host, "put", "health", "")
+        return host is self.witness or "OK" in self.ctl(host, "put", "health", "")
 
     def lead(self, host):
         """Transfers leadership to the member on this host."""
         leader = self.leader()
         if leader is not host:
-            self.ask(leader, "move-leader", self.status(host)[0])
+            self.ctl(leader, "move-leader", self.status(host)[0])
             until(f"{host.name} to become leader", lambda: self.leader() is host, timeout=10)
 
 
@@ -183,7 +183,7 @@ class Client:
         self.acknowledged, self.seconds = [], []
         self.stopping = threading.Event()
         primary_of(databases).query("CREATE TABLE numbers (number bigint)")
-        self.threads = [threading.Thread(target=work, daemon=True) for work in (self.write, self.look)]
+        self.threads = [threading.Thread(target=work, daemon=True) for work in (self.write, self.monitor)]
         for thread in self.threads:
             thread.start()
 
@@ -201,7 +201,7 @@ class Client:
                 except psycopg2.Error:
                     connection = None
 
-    def look(self):
+    def monitor(self):
         """Detects split brain: the first database is primary both before and after the second
         one is.
         """
@@ -218,8 +218,8 @@ class Client:
 
     def check(self, primary):
         assert not self.seconds, f"two primaries were observed {len(self.seconds)} times"
-        kept = primary.query("SELECT array_agg(number) FROM numbers")
-        lost = {*self.acknowledged} - {*kept}
+        stored = primary.query("SELECT array_agg(number) FROM numbers")
+        lost = {*self.acknowledged} - {*stored}
         assert not lost, f"acknowledged rows were lost: {sorted(lost)}"
         print(f"ok there was one primary at a time, and none of {len(self.acknowledged)} acknowledged rows was lost")
 
@@ -248,8 +248,8 @@ def primary_of(databases):
 def synchronous(databases):
     """Returns whether Patroni on the primary's host reports a synchronous standby."""
     for host in (database.host for database in databases if Role(database).primary()):
-        ask = ["curl", "--silent", "--max-time", "2", f"http://{host.address}:8008/cluster"]
-        answer = subprocess.run(["ip", "netns", "exec", host.namespace, *ask], capture_output=True).stdout
+        curl = ["curl", "--silent", "--max-time", "2", f"http://{host.address}:8008/cluster"]
+        answer = subprocess.run(["ip", "netns", "exec", host.namespace, *curl], capture_output=True).stdout
         members = json.loads(answer or "{}").get("members", [])
         return sorted((member["role"], member["state"]) for member in members) == [
             ("leader", "running"),

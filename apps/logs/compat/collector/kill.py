@@ -68,10 +68,10 @@ def main():
         for name in FILES:
             pathlib.Path(directory, f"{name}.log").write_text("\n".join(lines(name)) + "\n")
         begin = time.monotonic()
-        with open(f"{directory}/said", "w") as said:
+        with open(f"{directory}/stderr", "w") as stderr:
             environment = {**os.environ, "DIRECTORY": directory, "PORT": str(three.port)}
             command = ["target/compat/collector", "--config", HERE / "config.yaml"]
-            collector = subprocess.Popen(command, env=environment, stderr=said)
+            collector = subprocess.Popen(command, env=environment, stderr=stderr)
         for kill in range(1, KILLS + 1):
             while (before := stored(three.port)) < total * kill // (KILLS + 1):
                 assert time.monotonic() < begin + SECONDS_MAX, f"timed out with {before} lines stored"
@@ -83,7 +83,7 @@ def main():
         seconds = time.monotonic() - begin
         collector.terminate()
         collector.wait()
-        again = pathlib.Path(directory, "said").read_text().count("Exporting failed. Will retry")
+        again = pathlib.Path(directory, "stderr").read_text().count("Exporting failed. Will retry")
 
         lost = repeated = 0
         for name in FILES:

@@ -42,7 +42,7 @@ func work(path string, end time.Time) (done outcome) {
 	for time.Now().Before(end) {
 		statement := fmt.Sprintf(`{"sql":%q,"args":[{"type":"integer","value":"%d"}],"named_args":[],"want_rows":true}`, *sql, 1+rand.Intn(1000))
 		body := `{"requests":[{"type":"execute","stmt":` + statement + `},{"type":"close"}]}`
-		begun := time.Now()
+		start := time.Now()
 		head := "POST %s/v2/pipeline HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
 		_, err := fmt.Fprintf(connection, head, path, len(body), body)
 		check(err)
@@ -52,7 +52,7 @@ func work(path string, end time.Time) (done outcome) {
 		check(err)
 		switch {
 		case answer.StatusCode == 200 && !bytes.Contains(text, []byte(`"error"`)):
-			done.milliseconds = append(done.milliseconds, time.Since(begun).Seconds()*1000)
+			done.milliseconds = append(done.milliseconds, time.Since(start).Seconds()*1000)
 		case bytes.Contains(text, []byte("SQLITE_BUSY")):
 			// sqld rejects some writes under contention. These rejections are counted separately.
 			done.busy++
@@ -72,8 +72,8 @@ func check(err error) {
 
 func main() {
 	flag.Parse()
-	begun, all, outcomes := time.Now(), strings.Split(*paths, ","), make(chan outcome)
-	end := begun.Add(time.Duration(*seconds * float64(time.Second)))
+	start, all, outcomes := time.Now(), strings.Split(*paths, ","), make(chan outcome)
+	end := start.Add(time.Duration(*seconds * float64(time.Second)))
 	for client := 0; client < *clients; client++ {
 		go func(path string) { outcomes <- work(path, end) }(all[client%len(all)])
 	}
@@ -86,7 +86,7 @@ func main() {
 	sort.Float64s(times)
 	count := len(times)
 	check(json.NewEncoder(os.Stdout).Encode(map[string]any{
-		"calls": count, "busy": busy, "rate": float64(count) / time.Since(begun).Seconds(),
+		"calls": count, "busy": busy, "rate": float64(count) / time.Since(start).Seconds(),
 		"median_ms": times[count/2], "p99_ms": times[count*99/100], "longest_ms": times[count-1],
 	}))
 }

@@ -133,10 +133,10 @@ func leaseKeepsKey(ctx context.Context, client *clientv3.Client) {
 	_, err = client.Put(ctx, "go/session", "here", clientv3.WithLease(lease.ID))
 	check(err)
 	alive, stop := context.WithCancel(ctx)
-	kept, err := client.KeepAlive(alive, lease.ID)
+	renewals, err := client.KeepAlive(alive, lease.ID)
 	check(err)
 	go func() {
-		for range kept {
+		for range renewals {
 		}
 	}()
 	time.Sleep(2 * time.Duration(lease.TTL) * time.Second)
