@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_channel::mpsc;
 use futures_util::StreamExt;
 use littleraft_core::{Entry, Fetch, Input, Message, Write};
-use littleraft_wal::{AppendError, Maintainer, ReadError, Reader, Wal};
+use littleraft_wal::{Error as WalError, Maintainer, Reader, Wal};
 
 use crate::channel::Receiver;
 use crate::error::StorageError;
@@ -141,7 +141,7 @@ impl LogWriter<'_> {
 
     /// Appends the oldest writes that fit, and returns their number. A burst may only fit once its
     /// first entries have been compacted.
-    fn append(&mut self) -> Result<usize, AppendError> {
+    fn append(&mut self) -> Result<usize, WalError> {
         if self.is_full {
             self.is_full = self.wal.maintenance()?.low_space;
         }
@@ -152,7 +152,7 @@ impl LogWriter<'_> {
                     self.is_full = appended.low_space;
                     break;
                 }
-                Err(AppendError::NoSpace { .. }) => writes.truncate(writes.len() / 2),
+                Err(WalError::NoSpace { .. }) => writes.truncate(writes.len() / 2),
                 Err(error) => return Err(error),
             }
         }
@@ -176,7 +176,7 @@ impl LogWriter<'_> {
         let checked = self.wal.check_files();
         let had_failed = mem::replace(&mut self.has_check_failed, checked.is_err());
         match checked {
-            Err(lost @ ReadError::Corrupt(_)) => return Err(read_failed(lost)),
+            Err(lost @ WalError::Corrupt(_)) => return Err(read_failed(lost)),
             Err(error) if !had_failed => tracing::warn!(%error, "cannot check the WAL files"),
             _ => {}
         }
@@ -216,7 +216,7 @@ async fn maintain(
         let result = workers.run(TaskKind::Maintenance, job.clone()).await;
         // If no thread can be started, the appends have to wait.
         match result.unwrap_or_else(|_| job()) {
-            Ok(_) | Err(AppendError::Closed { .. }) => {}
+            Ok(_) | Err(WalError::Closed { .. }) => {}
             // The failure has closed the log, so the writer stops the replica within a second.
             Err(error) => tracing::error!(%error, "WAL maintenance failed"),
         }

@@ -98,28 +98,14 @@ pub enum RecoverError {
     Storage(#[from] StorageError),
 }
 
-impl From<littleraft_wal::OpenError> for RecoverError {
-    fn from(error: littleraft_wal::OpenError) -> Self {
+impl From<littleraft_wal::Error> for RecoverError {
+    fn from(error: littleraft_wal::Error) -> Self {
         match error {
-            littleraft_wal::OpenError::Corrupt(corruption) => Self::Corrupt(corruption.to_string()),
+            littleraft_wal::Error::Corrupt(corruption) => Self::Corrupt(corruption.to_string()),
+            littleraft_wal::Error::CorruptSnapshot { .. } => {
+                Self::Storage(StorageError::Corrupt(error.to_string().into()))
+            }
             other => Self::Storage(StorageError::fatal(other)),
         }
-    }
-}
-
-impl From<littleraft_wal::AppendError> for RecoverError {
-    fn from(error: littleraft_wal::AppendError) -> Self {
-        Self::Storage(StorageError::fatal(error))
-    }
-}
-
-impl From<littleraft_wal::SnapshotError> for RecoverError {
-    fn from(error: littleraft_wal::SnapshotError) -> Self {
-        Self::Storage(match error {
-            littleraft_wal::SnapshotError::Unusable { .. } => {
-                StorageError::Corrupt(error.to_string().into())
-            }
-            other => StorageError::fatal(other),
-        })
     }
 }

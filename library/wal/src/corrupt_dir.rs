@@ -8,10 +8,11 @@ use littleraft_core::{HardState, Identity};
 use crate::crash_recovery::readable_part;
 use crate::directory::lock;
 use crate::disk::{Disk, DiskLock};
-use crate::error::{OpenError, unless_corrupt};
+use crate::error::{Error, unless_corrupt};
+use crate::fs::Dir;
 use crate::identity;
 use crate::log_state::LogState;
-use crate::manifest::Manifest;
+use crate::manifest::{self, Manifest};
 use crate::segment::segment_number;
 use crate::snapshot;
 
@@ -44,25 +45,25 @@ impl CorruptDirectory {
     ///
     /// # Errors
     ///
-    /// Fails if the directory cannot be locked, or an I/O error occurs. [`OpenError::Locked`] means
+    /// Fails if the directory cannot be locked, or an I/O error occurs. [`Error::Locked`] means
     /// that the replica is running.
-    pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Self, OpenError> {
-        let failed = |error| OpenError::io(dir, error);
-        if disk
-            .list(dir)
+    pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Self, Error> {
+        let dir = Dir::new(disk, dir);
+        if dir
+            .list()
             .is_err_and(|error| error.kind() == ErrorKind::NotFound)
         {
             return Ok(Self::default());
         }
-        let lock = lock(disk, dir)?;
-        let identity = unless_corrupt(identity::load(disk, dir))?.flatten();
+        let lock = lock(dir)?;
+        let identity = unless_corrupt(identity::load(dir))?.flatten();
         let log = match &identity {
-            Some(identity) => read_log(disk, dir, identity.directory_id)?,
+            Some(identity) => read_log(dir, identity.directory_id)?,
             None => Default::default(),
         };
-        let mut names = disk.list(dir).map_err(failed)?;
+        let mut names = dir.list()?;
         if names.iter().any(|name| name == "snapshots") {
-            let snapshots = disk.list(&dir.join("snapshots")).map_err(failed)?;
+            let snapshots = Dir::new(disk, &dir.join("snapshots")).list()?;
             names.extend(snapshots.iter().map(|name| format!("snapshots/{name}")));
         }
         names.retain(|name| deletion_rank(name).is_some());
@@ -76,9 +77,9 @@ impl CorruptDirectory {
     }
 }
 
-fn read_log(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<LogState, OpenError> {
-    match unless_corrupt(Manifest::load(disk, dir, directory_id))? {
-        Some(manifest) => readable_part(disk, dir, directory_id, manifest.listed()),
+fn read_log(dir: Dir<'_>, directory_id: u64) -> Result<LogState, Error> {
+    match unless_corrupt(Manifest::load(dir, directory_id))? {
+        Some(manifest) => readable_part(dir, directory_id, manifest.listed()),
         None => Ok(Default::default()),
     }
 }
@@ -88,7 +89,7 @@ fn read_log(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<LogState, 
 /// segments outlast the snapshots, because the identity file may be missing.
 fn deletion_rank(name: &str) -> Option<u8> {
     match name {
-        "manifest" => Some(0),
+        manifest::NAME => Some(0),
         _ if name
             .strip_prefix("snapshots/")
             .is_some_and(snapshot::is_own_file) =>
@@ -96,7 +97,7 @@ fn deletion_rank(name: &str) -> Option<u8> {
             Some(1)
         }
         _ if segment_number(name).is_some() => Some(2),
-        "identity" => Some(3),
+        identity::NAME => Some(3),
         _ => None,
     }
 }

@@ -7,9 +7,10 @@ use littleraft_core::{Entry, SnapshotMeta, Write};
 use crate::crash_recovery::intact_suffix;
 use crate::directory::{check_unlisted, lock, start_log};
 use crate::disk::Disk;
-use crate::error::OpenError;
+use crate::error::Error;
+use crate::fs::Dir;
 use crate::manifest::Manifest;
-use crate::segment::{segment_name, segment_path};
+use crate::segment::segment_name;
 use crate::suffix::Suffix;
 use crate::wal::APPEND_BYTES_MAX;
 
@@ -30,38 +31,29 @@ pub fn drop_corrupt_prefix(
     dir: &Path,
     directory_id: u64,
     state: &SnapshotMeta,
-) -> Result<bool, OpenError> {
-    let _lock = lock(disk, dir)?;
-    let mut manifest = Manifest::load(disk, dir, directory_id)?;
+) -> Result<bool, Error> {
+    let dir = Dir::new(disk, dir);
+    let _lock = lock(dir)?;
+    let mut manifest = Manifest::load(dir, directory_id)?;
     let listed = manifest.listed();
-    let failed = |error| OpenError::io(dir, error);
+
     let next = listed.last + 1;
-    if disk
-        .list(dir)
-        .map_err(failed)?
-        .contains(&segment_name(next))
-    {
-        check_unlisted(
-            disk,
-            &segment_path(dir, next),
-            next,
-            directory_id,
-            manifest.path(),
-        )?;
+    if dir.list()?.contains(&segment_name(next)) {
+        check_unlisted(dir, next, directory_id)?;
     }
     let empty = Suffix {
         first: state.position.index,
         ..Suffix::default()
     };
-    let Some((identity, suffix)) = intact_suffix(disk, dir, directory_id, listed, &empty)? else {
+    let Some((identity, suffix)) = intact_suffix(dir, directory_id, listed, &empty)? else {
         return Ok(false);
     };
     let Some(write) = log_after(state, &suffix) else {
         return Ok(false);
     };
     // Skip a number, so that a segment that a crash leaves here does not fail the check above.
-    let listed = start_log(disk, dir, &identity, next + 1, UNIT_BYTES, &[&write])?;
-    manifest.change(listed).map_err(failed)?;
+    let listed = start_log(dir, &identity, next + 1, UNIT_BYTES, &[&write])?;
+    manifest.change(listed)?;
     Ok(true)
 }
 

@@ -3,22 +3,21 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use littleraft_core::Identity;
 
 use crate::body::{Body, decode_body};
-use crate::disk::Disk;
-use crate::error::{Corruption, OpenError, unless_corrupt};
+use crate::error::{Corruption, Error, unless_corrupt};
+use crate::fs::{Dir, File, IoError, if_exists};
 use crate::log_state::LogState;
-use crate::manifest::{LogOffset, SegmentList};
+use crate::manifest::{self, LogOffset, SegmentList};
 use crate::record::Record;
 use crate::segment::{
-    ALIGNMENT, BatchHeader, Chain, HEADER_BYTES, Segment, SegmentHeader, segment_path,
+    ALIGNMENT, BatchHeader, Chain, HEADER_BYTES, Segment, SegmentHeader, segment_name,
 };
 use crate::suffix::Suffix;
 
@@ -76,24 +75,22 @@ struct End {
 }
 
 pub(crate) fn recover(
-    disk: &dyn Disk,
-    dir: &Path,
+    dir: Dir<'_>,
     directory_id: u64,
     listed: SegmentList,
-) -> Result<ScanResult, OpenError> {
-    read_segments(disk, dir, listed, &mut Scan::new(directory_id))
+) -> Result<ScanResult, Error> {
+    read_segments(dir, listed, &mut Scan::new(directory_id))
 }
 
 /// Returns the log up to the first corruption. An I/O error is not treated as corruption,
 /// because the rest of the log may be intact.
 pub(crate) fn readable_part(
-    disk: &dyn Disk,
-    dir: &Path,
+    dir: Dir<'_>,
     directory_id: u64,
     listed: SegmentList,
-) -> Result<LogState, OpenError> {
+) -> Result<LogState, Error> {
     let mut scan = Scan::new(directory_id);
-    let found = unless_corrupt(read_segments(disk, dir, listed, &mut scan))?;
+    let found = unless_corrupt(read_segments(dir, listed, &mut scan))?;
     Ok(found.map_or(scan.log, |found| found.log))
 }
 
@@ -101,12 +98,11 @@ pub(crate) fn readable_part(
 /// the log's identity. The end of the log is checked as in [`recover`]. Returns `None` if the log
 /// is intact, or if its end is not.
 pub(crate) fn intact_suffix(
-    disk: &dyn Disk,
-    dir: &Path,
+    dir: Dir<'_>,
     directory_id: u64,
     listed: SegmentList,
     empty: &Suffix,
-) -> Result<Option<(Identity, Suffix)>, OpenError> {
+) -> Result<Option<(Identity, Suffix)>, Error> {
     let start = LogOffset {
         segment: listed.first,
         offset: 0,
@@ -122,14 +118,14 @@ pub(crate) fn intact_suffix(
             first: from.segment,
             ..listed
         };
-        let Corruption { file, offset, .. } = match read_segments(disk, dir, rest, &mut scan) {
+        let Corruption { file, offset, .. } = match read_segments(dir, rest, &mut scan) {
             Ok(_) if from == start => break,
             Ok(found) => return Ok(scan.suffix.map(|suffix| (found.identity, suffix))),
-            Err(OpenError::Corrupt(corruption)) => corruption,
+            Err(Error::Corrupt(corruption)) => corruption,
             Err(error) => return Err(error),
         };
         let segment =
-            (from.segment..=listed.last).find(|number| segment_path(dir, *number) == file);
+            (from.segment..=listed.last).find(|number| dir.join(&segment_name(*number)) == file);
         let Some(segment) = segment else { break };
         let found = LogOffset { segment, offset };
         // Corruption at offset zero concerns the whole segment.
@@ -148,15 +144,10 @@ pub(crate) fn intact_suffix(
     Ok(None)
 }
 
-fn read_segments(
-    disk: &dyn Disk,
-    dir: &Path,
-    listed: SegmentList,
-    scan: &mut Scan,
-) -> Result<ScanResult, OpenError> {
+fn read_segments(dir: Dir<'_>, listed: SegmentList, scan: &mut Scan) -> Result<ScanResult, Error> {
     let mut opened = Vec::new();
     for number in listed.first..=listed.last {
-        opened.push(open_segment(disk, dir, scan.directory_id, number)?);
+        opened.push(open_segment(dir, scan.directory_id, number)?);
     }
     // Only the newest segment may be preallocated and unused.
     let (newest, used) = match opened.pop() {
@@ -177,14 +168,14 @@ fn read_segments(
         let stop = used.get(place + 1).map(|(_, next)| next.previous_end);
         let found = scan.segment(segment, header, stop, place == 0)?;
         torn = found.torn.then(|| Torn {
-            file: segment.path.clone(),
+            file: segment.file.path().to_path_buf(),
             offset: found.offset,
         });
         must_roll = found.torn;
         // A segment is only preallocated after the first write to its predecessor is synced.
         if found.newest.is_none() && (stop.is_some() || spare.is_some()) {
             let what = "the segment is empty, but a later segment exists";
-            return Err(Corruption::new(&segment.path, 0, what).into());
+            return Err(segment.corruption(0, what).into());
         }
         let Some(newest) = found.newest else {
             // The segment's first write is torn, so the segment counts as unused.
@@ -196,7 +187,7 @@ fn read_segments(
         end = Some(newest);
     }
     let (Some(active), Some((newest_batch, identity))) = (held.last().cloned(), end) else {
-        let file = segment_path(dir, listed.first);
+        let file = dir.join(&segment_name(listed.first));
         return Err(Corruption::new(file, 0, "the first segment of the log is empty").into());
     };
     if let (Some(spare), None) = (&spare, &torn) {
@@ -236,14 +227,14 @@ pub(crate) fn check_length(
 ) -> Result<(), Corruption> {
     if length < recorded {
         let what = format!("the file was truncated; expected at least {recorded} bytes");
-        return Err(Corruption::new(&segment.path, length, what));
+        return Err(segment.corruption(length, what));
     }
     Ok(())
 }
 
 /// Rejects a log whose valid batches end before the last checkpoint.
 fn check_synced(
-    dir: &Path,
+    dir: Dir<'_>,
     synced: LogOffset,
     active: &Segment,
     end: u64,
@@ -263,7 +254,7 @@ fn check_synced(
             synced.offset
         );
         return Err(Corruption::new(
-            segment_path(dir, synced.segment),
+            dir.join(&segment_name(synced.segment)),
             offset,
             what,
         ));
@@ -275,11 +266,11 @@ type Opened = (Arc<Segment>, Option<SegmentHeader>);
 
 /// Checks that every segment in `opened` has a header. Each of these segments is followed by a
 /// later segment, which proves that its header was synced.
-fn require_headers(opened: Vec<Opened>) -> Result<Vec<(Arc<Segment>, SegmentHeader)>, OpenError> {
+fn require_headers(opened: Vec<Opened>) -> Result<Vec<(Arc<Segment>, SegmentHeader)>, Error> {
     let used = opened.into_iter().map(|(segment, header)| {
         let Some(header) = header else {
             let what = "the header is missing, but a later segment exists";
-            return Err(Corruption::new(&segment.path, 0, what).into());
+            return Err(segment.corruption(0, what).into());
         };
         Ok((segment, header))
     });
@@ -287,46 +278,34 @@ fn require_headers(opened: Vec<Opened>) -> Result<Vec<(Arc<Segment>, SegmentHead
 }
 
 /// Opens a listed segment and reads its header, which is `None` if the segment is unused.
-fn open_segment(
-    disk: &dyn Disk,
-    dir: &Path,
-    directory_id: u64,
-    number: u64,
-) -> Result<Opened, OpenError> {
-    let path = segment_path(dir, number);
-    let file = match disk.open(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let what = format!(
-                "the segment is missing, but {} lists it",
-                dir.join("manifest").display()
-            );
-            return Err(Corruption::new(path, 0, what).into());
-        }
-        other => other.map_err(|error| OpenError::io(&path, error))?,
+fn open_segment(dir: Dir<'_>, directory_id: u64, number: u64) -> Result<Opened, Error> {
+    let name = segment_name(number);
+    let Some(file) = if_exists(dir.open_file(&name))? else {
+        let manifest = dir.join(manifest::NAME);
+        let what = format!(
+            "the segment is missing, but {} lists it",
+            manifest.display()
+        );
+        return Err(Corruption::new(dir.join(&name), 0, what).into());
     };
-    let bytes = file.length().map_err(|error| OpenError::io(&path, error))?;
+    let bytes = file.length()?;
+    let header = read_header(&file, number, directory_id)?;
     let segment = Arc::new(Segment {
         number,
-        path,
         file,
         bytes,
     });
-    let header = read_header(&segment, directory_id)?;
     Ok((segment, header))
 }
 
 /// Returns `None` for zeros, stale data in a recycled file, or a torn or corrupt header.
 pub(crate) fn read_header(
-    segment: &Segment,
+    file: &File,
+    number: u64,
     directory_id: u64,
-) -> Result<Option<SegmentHeader>, OpenError> {
-    let mut header = [0; HEADER_BYTES];
-    let filled = segment
-        .file
-        .read_at(&mut header, 0)
-        .map_err(|error| OpenError::io(&segment.path, error))?;
-    let header = SegmentHeader::from_record(&header[..filled]).ok();
-    Ok(header.filter(|own| (own.directory_id, own.segment) == (directory_id, segment.number)))
+) -> Result<Option<SegmentHeader>, IoError> {
+    let header = SegmentHeader::from_record(&file.read_vec(0, HEADER_BYTES)?).ok();
+    Ok(header.filter(|header| header.directory_id == directory_id && header.segment == number))
 }
 
 /// The state of a scan along the chain of batches.
@@ -357,12 +336,12 @@ impl Scan {
         header: &SegmentHeader,
         stop: Option<u64>,
         oldest: bool,
-    ) -> Result<End, OpenError> {
+    ) -> Result<End, Error> {
         if oldest {
             self.chain = header.chain;
         } else if self.chain != header.chain {
             let what = "the segment does not continue the previous one";
-            return Err(Corruption::new(&segment.path, 0, what).into());
+            return Err(segment.corruption(0, what).into());
         }
         let mut window = Window::new(segment);
         let mut offset = FIRST_BATCH;
@@ -378,7 +357,7 @@ impl Scan {
             };
             let end = offset + (HEADER_BYTES + body.len()).next_multiple_of(ALIGNMENT) as u64;
             self.replay(body, segment.number, offset, oldest)
-                .map_err(|what| Corruption::new(&segment.path, offset, what))?;
+                .map_err(|what| segment.corruption(offset, what))?;
             // The first batch was written together with the segment header.
             let start = if offset == FIRST_BATCH { 0 } else { offset };
             newest = Some((start..end, identity));
@@ -392,10 +371,13 @@ impl Scan {
     }
 
     /// Continues the chain at the first batch after the corrupt part, and returns its offset.
-    fn skip_corruption(&mut self, window: &mut Window<'_>) -> Result<u64, OpenError> {
+    fn skip_corruption(&mut self, window: &mut Window<'_>) -> Result<u64, Error> {
         let from = self.skipped_bytes.next_multiple_of(ALIGNMENT as u64);
         let Some((offset, batch)) = self.later_batch(window, from)? else {
-            return Err(Corruption::new(&window.segment.path, 0, "no intact batch follows").into());
+            return Err(window
+                .segment
+                .corruption(0, "no intact batch follows")
+                .into());
         };
         self.chain = batch.chain;
         Ok(offset)
@@ -414,7 +396,7 @@ impl Scan {
         &mut self,
         window: &mut Window<'_>,
         offset: u64,
-    ) -> Result<Option<(Identity, Bytes)>, OpenError> {
+    ) -> Result<Option<(Identity, Bytes)>, Error> {
         let segment = window.segment;
         let header = self.batch_header(window.header_at(offset)?, segment);
         let Some(header) = header.filter(|header| header.chain == self.chain) else {
@@ -438,8 +420,8 @@ impl Scan {
         offset: u64,
         followed: bool,
         oldest: bool,
-    ) -> Result<bool, OpenError> {
-        let path = &window.segment.path;
+    ) -> Result<bool, Error> {
+        let path = window.segment.file.path();
         if followed {
             let what = "the batch is invalid, but was synced before the next segment was started";
             return Err(Corruption::new(path, offset, what).into());
@@ -449,7 +431,7 @@ impl Scan {
             return Err(Corruption::new(path, offset, what).into());
         }
         if let Some((later_batch, _)) = self.later_batch(window, offset + ALIGNMENT as u64)? {
-            let path = &window.segment.path;
+            let path = window.segment.file.path();
             let what = format!(
                 "the batch is invalid, but was synced before the batch at byte {later_batch}"
             );
@@ -469,7 +451,7 @@ impl Scan {
         &self,
         window: &mut Window<'_>,
         from: u64,
-    ) -> Result<Option<(u64, BatchHeader)>, OpenError> {
+    ) -> Result<Option<(u64, BatchHeader)>, Error> {
         let segment = window.segment;
         let mut offset = from;
         while offset + HEADER_BYTES as u64 <= segment.bytes {
@@ -490,18 +472,18 @@ impl Scan {
     /// Checks a segment that is listed in the manifest and appears to be unused. If the segment
     /// nevertheless contains a batch after its start, then the segment was used and its start is
     /// corrupt.
-    fn check_unused_segment(&self, segment: &Segment) -> Result<Option<Torn>, OpenError> {
+    fn check_unused_segment(&self, segment: &Segment) -> Result<Option<Torn>, Error> {
         let mut window = Window::new(segment);
         if let Some((later_batch, _)) = self.later_batch(&mut window, FIRST_BATCH)? {
             let what = format!(
                 "the start of the segment is invalid, but was synced before the batch at byte \
                  {later_batch}"
             );
-            return Err(Corruption::new(&segment.path, 0, what).into());
+            return Err(segment.corruption(0, what).into());
         }
         let first = self.batch_header(window.header_at(FIRST_BATCH)?, segment);
         Ok(first.map(|_| Torn {
-            file: segment.path.clone(),
+            file: segment.file.path().to_path_buf(),
             offset: 0,
         }))
     }
@@ -543,13 +525,13 @@ impl Scan {
     }
 
     /// Checks that the segments contain every entry after the log's base.
-    fn check_log(&self, active: &Segment) -> Result<(), OpenError> {
+    fn check_log(&self, active: &Segment) -> Result<(), Error> {
         let first = self.log.base.position.index + 1;
         let front = self.log.runs.front();
         let held = front.is_some_and(|run| run.first <= first);
         if self.log.last >= first && !held {
             let what = format!("entries starting at {first} are missing from the segments");
-            return Err(Corruption::new(&active.path, 0, what).into());
+            return Err(active.corruption(0, what).into());
         }
         Ok(())
     }
@@ -571,23 +553,19 @@ impl<'a> Window<'a> {
         }
     }
 
-    fn header_at(&mut self, offset: u64) -> Result<&[u8], OpenError> {
+    fn header_at(&mut self, offset: u64) -> Result<&[u8], Error> {
         self.at(offset, HEADER_BYTES as u64)
     }
 
     /// Returns `length` bytes at `offset`, or fewer at the end of the file. The allocation never
     /// exceeds the file's length.
-    fn at(&mut self, offset: u64, length: u64) -> Result<&[u8], OpenError> {
+    fn at(&mut self, offset: u64, length: u64) -> Result<&[u8], Error> {
         let offset = offset.min(self.segment.bytes);
         let end = (offset + length).min(self.segment.bytes);
         if offset < self.begin || end > self.begin + self.bytes.len() as u64 {
             let wanted = length.max(WINDOW_BYTES).min(self.segment.bytes - offset);
             self.bytes.resize(wanted as usize, 0);
-            let filled = self
-                .segment
-                .file
-                .read_at(&mut self.bytes, offset)
-                .map_err(|error| OpenError::io(&self.segment.path, error))?;
+            let filled = self.segment.file.read_at(&mut self.bytes, offset)?;
             self.bytes.truncate(filled);
             self.begin = offset;
         }

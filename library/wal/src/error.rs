@@ -1,7 +1,12 @@
-//! Error types. Each message names the file and, where possible, a remedy.
+//! The error type. Each message names the file and, where possible, a remedy.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+
+use littleraft_core::LogId;
+
+use crate::disk::{is_full, is_out_of_files};
+use crate::fs::IoError;
 
 /// A location in a file where synced data is corrupt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,11 +33,10 @@ impl Corruption {
     }
 }
 
-/// An error returned when a log cannot be opened. The failed attempt does not destroy any data in
-/// the directory.
+/// An error of the log or of the snapshot store.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum OpenError {
+pub enum Error {
     /// Another running process has the directory open.
     #[error(
         "data directory {} is in use by another running process; stop that process first",
@@ -43,7 +47,10 @@ pub enum OpenError {
         dir: PathBuf,
     },
     /// The current user has no write permission.
-    #[error("{} is not writable by this user ({source}); check its owner and permissions", path.display())]
+    #[error(
+        "{} is not writable by this user ({source}); check its owner and permissions",
+        path.display()
+    )]
     Unwritable {
         /// The file or directory.
         path: PathBuf,
@@ -67,60 +74,27 @@ pub enum OpenError {
     /// Synced data is missing or corrupt.
     #[error(transparent)]
     Corrupt(#[from] Corruption),
-    /// The disk is too full to start.
-    #[error("no space left to write {} ({source}); free up disk space and restart", path.display())]
-    NoSpace {
+    /// The disk is too full to open the log, or to write a snapshot.
+    #[error("no space left to write {} ({source}); free up disk space", path.display())]
+    DiskFull {
         /// The file.
         path: PathBuf,
         /// The underlying I/O error.
         source: io::Error,
     },
     /// A file could not be read or written.
-    #[error("{} could not be read or written: {source}; {} and restart", path.display(), remedy(source))]
+    #[error(
+        "{} could not be read or written: {source}; {} and restart",
+        path.display(), remedy(source)
+    )]
     Io {
         /// The file or directory.
         path: PathBuf,
         /// The underlying I/O error.
         source: io::Error,
     },
-}
-
-fn remedy(refused: &io::Error) -> &'static str {
-    if crate::disk::is_out_of_files(refused) {
-        "raise the limit on open files (`ulimit -n`)"
-    } else {
-        "check the disk"
-    }
-}
-
-impl OpenError {
-    pub(crate) fn io(path: &Path, source: io::Error) -> Self {
-        let path = path.to_path_buf();
-        match source.kind() {
-            io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-                Self::Unwritable { path, source }
-            }
-            _ if crate::disk::is_full(&source) => Self::NoSpace { path, source },
-            _ => Self::Io { path, source },
-        }
-    }
-}
-
-/// Converts an error to `None` if the error means that the file was read successfully but cannot be
-/// parsed. Other errors are returned unchanged, because they do not show that the file is corrupt.
-pub(crate) fn unless_corrupt<T>(result: Result<T, OpenError>) -> Result<Option<T>, OpenError> {
-    match result {
-        Err(OpenError::Corrupt(_) | OpenError::FormatMismatch { .. }) => Ok(None),
-        other => other.map(Some),
-    }
-}
-
-/// An error returned by an append.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum AppendError {
-    /// The disk is full, or too many files are open. Nothing was written, and the call can be
-    /// retried.
+    /// An append was rejected because the disk is full, or too many files are open. Nothing was
+    /// written, and the append can be retried.
     #[error(
         "no space left in {} for {bytes} bytes of log, or too many files are open; nothing was \
          written; free up disk space or raise the limit on open files",
@@ -154,8 +128,11 @@ pub enum AppendError {
     },
     /// A write or fsync failed, and the log is now closed. A failed fsync is never retried, because
     /// the contents of the disk are unknown afterwards. Reopen the log to continue.
-    #[error("writing {} failed: {source}; this replica must stop; check the disk and restart the \
-         replica", file.display())]
+    #[error(
+        "writing {} failed: {source}; this replica must stop; check the disk and restart the \
+         replica",
+        file.display()
+    )]
     Failed {
         /// The file.
         file: PathBuf,
@@ -168,12 +145,6 @@ pub enum AppendError {
         /// The earlier failure.
         reason: String,
     },
-}
-
-/// An error returned when reading entries.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ReadError {
     /// The entries have been compacted, and are only available as part of a snapshot.
     #[error("entry {first} is covered by the snapshot at {base}; send the snapshot instead")]
     Compacted {
@@ -182,22 +153,70 @@ pub enum ReadError {
         /// The index of the log's base.
         base: u64,
     },
-    /// Synced data is missing or corrupt.
-    #[error(transparent)]
-    Corrupt(#[from] Corruption),
-    /// The file could not be read.
-    #[error("{} could not be read: {source}; check the disk", file.display())]
-    Io {
+    /// The snapshot was created in another data directory, so it does not match this log.
+    #[error(
+        "snapshot {} belongs to data directory {recorded:016x}, not to {given:016x}; move it out \
+         of this directory and retry",
+        file.display()
+    )]
+    ForeignSnapshot {
         /// The file.
         file: PathBuf,
-        /// The underlying I/O error.
-        source: io::Error,
+        /// The id of the data directory that the snapshot belongs to.
+        recorded: u64,
+        /// The id of the data directory that the file was found in.
+        given: u64,
+    },
+    /// The newest snapshot is corrupt, and no older snapshot covers all of the compacted entries.
+    #[error(
+        "{corruption}; no older snapshot covers the entries missing from the log, which begins \
+         after {log_base}"
+    )]
+    CorruptSnapshot {
+        /// The corruption in the newest snapshot.
+        corruption: Corruption,
+        /// The position after which the log begins.
+        log_base: LogId,
+    },
+    /// No snapshot covers all of the entries that were compacted from the log.
+    #[error(
+        "no snapshot in {} covers the entries missing from the log, which begins after {log_base}",
+        dir.display()
+    )]
+    MissingSnapshot {
+        /// The snapshots' directory.
+        dir: PathBuf,
+        /// The position after which the log begins.
+        log_base: LogId,
     },
 }
 
-impl ReadError {
-    pub(crate) fn io(file: &Path, source: io::Error) -> Self {
-        let file = file.to_path_buf();
-        Self::Io { file, source }
+/// Not for a failed write to an open log, which must close the log with `Shared::fail`.
+impl From<IoError> for Error {
+    fn from(IoError { path, source }: IoError) -> Self {
+        match source.kind() {
+            io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
+                Self::Unwritable { path, source }
+            }
+            _ if is_full(&source) => Self::DiskFull { path, source },
+            _ => Self::Io { path, source },
+        }
+    }
+}
+
+fn remedy(error: &io::Error) -> &'static str {
+    if is_out_of_files(error) {
+        "raise the limit on open files (`ulimit -n`)"
+    } else {
+        "check the disk"
+    }
+}
+
+/// Converts an error to `None` if the error means that the file was read successfully but cannot be
+/// parsed. Other errors are returned unchanged, because they do not show that the file is corrupt.
+pub(crate) fn unless_corrupt<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(Error::Corrupt(_) | Error::FormatMismatch { .. }) => Ok(None),
+        other => other.map(Some),
     }
 }

@@ -18,6 +18,7 @@
 //! - `maintenance.rs` preallocates and deletes segments.
 //! - `snapshot/` stores snapshots, independently of the log.
 //! - `disk.rs` defines the file system, which `real_disk.rs` and `memory_disk/` implement.
+//! - `fs.rs` wraps that file system, so that each I/O error has a path.
 //! - `corrupt_dir.rs` inspects a corrupt directory before a repair.
 //! - `corrupt_prefix.rs` drops corrupt entries that a state covers.
 
@@ -30,6 +31,7 @@ mod crash_recovery;
 mod directory;
 mod disk;
 mod error;
+mod fs;
 mod identity;
 mod log_state;
 mod maintenance;
@@ -52,13 +54,13 @@ pub use corrupt_dir::CorruptDirectory;
 pub use corrupt_prefix::drop_corrupt_prefix;
 pub use crash_recovery::Torn;
 pub use disk::{Disk, DiskFile, DiskLock};
-pub use error::{AppendError, Corruption, OpenError, ReadError};
+pub use error::{Corruption, Error};
 pub use maintenance::Maintainer;
 pub use memory_disk::MemoryDisk;
 pub use open::{OfflineWal, RecoveredLog};
 pub use reader::Reader;
 pub use real_disk::RealDisk;
-pub use snapshot::{NewestSnapshot, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
+pub use snapshot::{NewestSnapshot, SnapshotReader, SnapshotStore, SnapshotWriter};
 pub use wal::{Appended, Options, Wal};
 
 /// The format version of all files. Directories with a different version are rejected.

@@ -3,15 +3,16 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
-use crate::disk::{Disk, DiskFile, DiskLock, is_full, is_out_of_files};
-use crate::error::AppendError;
+use crate::disk::{Disk, DiskLock};
+use crate::error::Error;
+use crate::fs::{Dir, File, IoError};
 use crate::log_state::LogState;
 use crate::manifest::{LogOffset, Manifest, SegmentList};
-use crate::segment::{Segment, segment_path};
+use crate::segment::{Segment, segment_name};
 use crate::{Appended, Options};
 
 const FILL_BYTES: u64 = 1 << 20;
@@ -60,8 +61,8 @@ pub(crate) struct MaintenanceState {
     pub(crate) manifest: Manifest,
     /// The next segment, which is listed and preallocated but still unused.
     pub(crate) spare: Option<Arc<Segment>>,
-    /// Full-size files of dropped segments, which are reused for new segments.
-    pub(crate) recycled: Vec<PathBuf>,
+    /// The names of the full-size files of dropped segments, which are reused for new segments.
+    pub(crate) recycled: Vec<String>,
     /// The directory's lock, held as long as the log is open.
     pub(crate) lock: Option<Box<dyn DiskLock>>,
 }
@@ -71,17 +72,23 @@ enum PrepareError {
     /// The disk is full, or too many files are open. Nothing has changed, so a retry may succeed.
     Full,
     /// An operation failed, leaving the disk in an unknown state.
-    Failed(PathBuf, io::Error),
+    Failed(IoError),
 }
 
-fn prepare_error(path: &Path) -> impl Fn(io::Error) -> PrepareError {
-    let path = path.to_path_buf();
-    move |error| {
-        if is_full(&error) || is_out_of_files(&error) {
-            PrepareError::Full
+impl PrepareError {
+    /// Classifies the error of an operation that is safe to repeat after a lack of resources.
+    fn of_repeatable(error: IoError) -> Self {
+        if error.is_full() || error.is_out_of_files() {
+            Self::Full
         } else {
-            PrepareError::Failed(path.clone(), error)
+            Self::Failed(error)
         }
+    }
+}
+
+impl From<IoError> for PrepareError {
+    fn from(error: IoError) -> Self {
+        Self::Failed(error)
     }
 }
 
@@ -99,7 +106,7 @@ impl Maintainer {
     /// # Errors
     ///
     /// See [`Wal::maintenance`](crate::Wal::maintenance).
-    pub fn run(&self) -> Result<Appended, AppendError> {
+    pub fn run(&self) -> Result<Appended, Error> {
         self.shared.maintain()
     }
 
@@ -108,22 +115,26 @@ impl Maintainer {
     /// # Errors
     ///
     /// See [`Wal::checkpoint`](crate::Wal::checkpoint).
-    pub fn checkpoint(&self) -> Result<(), AppendError> {
+    pub fn checkpoint(&self) -> Result<(), Error> {
         self.shared.checkpoint()
     }
 }
 
 impl Shared {
+    pub(crate) fn dir(&self) -> Dir<'_> {
+        Dir::new(&*self.disk, &self.dir)
+    }
+
     pub(crate) fn maintenance(&self) -> MutexGuard<'_, MaintenanceState> {
         self.maintenance
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn check_open(&self) -> Result<(), AppendError> {
+    pub(crate) fn check_open(&self) -> Result<(), Error> {
         let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         match &*closed {
-            Some(reason) => Err(AppendError::Closed {
+            Some(reason) => Err(Error::Closed {
                 reason: reason.clone(),
             }),
             None => Ok(()),
@@ -131,9 +142,10 @@ impl Shared {
     }
 
     /// Closes the log permanently, because a failed write or fsync must not be retried.
-    pub(crate) fn fail(&self, file: PathBuf, source: io::Error) -> AppendError {
+    pub(crate) fn fail(&self, error: IoError) -> Error {
+        let IoError { path: file, source } = error;
         self.close(format!("writing {} failed: {source}", file.display()));
-        AppendError::Failed { file, source }
+        Error::Failed { file, source }
     }
 
     pub(crate) fn close(&self, reason: String) {
@@ -162,7 +174,7 @@ impl Shared {
         Some(free.saturating_sub(used) / 2)
     }
 
-    pub(crate) fn maintain(&self) -> Result<Appended, AppendError> {
+    pub(crate) fn maintain(&self) -> Result<Appended, Error> {
         let mut maintenance = self.maintenance();
         self.check_open()?;
         self.drop_head(&mut maintenance)?;
@@ -172,7 +184,7 @@ impl Shared {
         Ok(self.appended())
     }
 
-    pub(crate) fn checkpoint(&self) -> Result<(), AppendError> {
+    pub(crate) fn checkpoint(&self) -> Result<(), Error> {
         let mut maintenance = self.maintenance();
         self.check_open()?;
         let listed = maintenance.manifest.listed();
@@ -180,15 +192,15 @@ impl Shared {
         if synced == listed.synced {
             return Ok(());
         }
-        let changed = maintenance
+        maintenance
             .manifest
-            .change(SegmentList { synced, ..listed });
-        changed.map_err(|error| self.fail(maintenance.manifest.path().to_path_buf(), error))
+            .change(SegmentList { synced, ..listed })
+            .map_err(|error| self.fail(error))
     }
 
     /// Drops the oldest segments if they no longer contain live entries. The replica's vote is not
     /// lost, because every segment starts with a copy of the hard state and the snapshot metadata.
-    fn drop_head(&self, maintenance: &mut MaintenanceState) -> Result<(), AppendError> {
+    fn drop_head(&self, maintenance: &mut MaintenanceState) -> Result<(), Error> {
         let listed = maintenance.manifest.listed();
         let first = {
             let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
@@ -198,11 +210,11 @@ impl Shared {
         if first <= listed.first {
             return Ok(());
         }
-        let path = maintenance.manifest.path().to_path_buf();
+
         maintenance
             .manifest
             .change(SegmentList { first, ..listed })
-            .map_err(|error| self.fail(path, error))?;
+            .map_err(|error| self.fail(error))?;
         let dropped = {
             let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
             let kept = index.segments.split_off(&first);
@@ -217,7 +229,7 @@ impl Shared {
     /// Keeps a dropped segment's file for reuse, or deletes it. A failure is harmless, because the
     /// next startup cleans up.
     fn recycle(&self, maintenance: &mut MaintenanceState, segment: Arc<Segment>) {
-        let path = segment.path.clone();
+        let name = segment_name(segment.number);
         let full_size = segment.bytes == self.options.segment_bytes();
         // Do not reuse the file while a reader still holds it, because the reader would see
         // overwritten data.
@@ -226,12 +238,12 @@ impl Shared {
         // cannot reuse it. Keeping the file would only take up space that the new segments need.
         let has_room = !self.low_space.load(Ordering::Relaxed);
         if unread && full_size && has_room && maintenance.recycled.len() < RECYCLED_MAX {
-            let name = path.with_extension("recycled");
-            if self.disk.rename(&path, &name).is_ok() {
-                maintenance.recycled.push(name);
+            let recycled = name.replace(".wal", ".recycled");
+            if self.dir().rename(&name, &recycled).is_ok() {
+                maintenance.recycled.push(recycled);
             }
         } else {
-            let _left_for_the_next_start = self.disk.remove(&path);
+            self.discard(&name);
         }
     }
 
@@ -241,10 +253,16 @@ impl Shared {
     fn release_recycled(&self, maintenance: &mut MaintenanceState) {
         let free_bytes = || self.usable_bytes();
         if !maintenance.recycled.is_empty() && free_bytes().is_some_and(|free| free < LEFT_BYTES) {
-            for path in maintenance.recycled.drain(..) {
-                let _left_for_the_next_start = self.disk.remove(&path);
+            for name in maintenance.recycled.drain(..) {
+                self.discard(&name);
             }
         }
+    }
+
+    /// Removes a file that the manifest does not list. A failure is ignored, because the next
+    /// startup removes the file.
+    fn discard(&self, name: &str) {
+        let _ = self.dir().remove_file(name);
     }
 
     /// Ensures that the next segment exists and has at least `need` bytes. Returns `false` if there
@@ -255,7 +273,7 @@ impl Shared {
         maintenance: &mut MaintenanceState,
         need: u64,
         fill: bool,
-    ) -> Result<bool, AppendError> {
+    ) -> Result<bool, Error> {
         if maintenance
             .spare
             .as_ref()
@@ -274,7 +292,7 @@ impl Shared {
                 self.low_space.store(true, Ordering::Relaxed);
                 Ok(false)
             }
-            Err(PrepareError::Failed(file, source)) => Err(self.fail(file, source)),
+            Err(PrepareError::Failed(error)) => Err(self.fail(error)),
         }
     }
 
@@ -290,37 +308,33 @@ impl Shared {
             .as_ref()
             .map_or(listed.last + 1, |spare| spare.number);
         let planned = self.planned_bytes().max(need.next_multiple_of(4096));
-        let (file, from, bytes) = self.take_recycled(maintenance, planned).map_or_else(
-            || self.make_file(planned, need, fill),
-            |(file, from)| Ok((file, from, planned)),
-        )?;
-        let path = segment_path(&self.dir, number);
+        let (mut file, bytes) = match self.take_recycled(maintenance, planned) {
+            Some(file) => (file, planned),
+            None => self.make_file(planned, need, fill)?,
+        };
         // The segment's name must be durable and listed in the manifest before anything is written
         // to it.
-        self.rename_to_spare(maintenance, &from, &path)?;
-        let failed = |path: &Path, error| PrepareError::Failed(path.to_path_buf(), error);
+        self.rename_to_spare(maintenance, &mut file, number)?;
+
         let is_new = number > listed.last;
-        let synced = self.disk.sync_dir(&self.dir);
-        synced.map_err(|error| {
-            if is_new && is_out_of_files(&error) {
+        self.dir().sync().map_err(|error| {
+            if is_new && error.is_out_of_files() {
                 // Nothing was synced and the manifest does not list the new segment yet, so a later
                 // call can retry. The exception is a new file that replaced a smaller spare segment
                 // with the same number. In that case, a retry is not possible, because the rename
                 // has removed the file that the manifest lists.
                 PrepareError::Full
             } else {
-                failed(&self.dir, error)
+                PrepareError::Failed(error)
             }
         })?;
-        let change = maintenance.manifest.change(SegmentList {
+        maintenance.manifest.change(SegmentList {
             last: number,
             last_bytes: bytes,
             ..listed
-        });
-        change.map_err(|error| failed(maintenance.manifest.path(), error))?;
+        })?;
         Ok(Segment {
             number,
-            path,
             file,
             bytes,
         })
@@ -331,27 +345,24 @@ impl Shared {
     fn rename_to_spare(
         &self,
         maintenance: &mut MaintenanceState,
-        from: &Path,
-        path: &Path,
+        file: &mut File,
+        number: u64,
     ) -> Result<(), PrepareError> {
-        let closed = maintenance
-            .spare
-            .take()
-            .map(|spare| (spare.number, spare.bytes));
-        let Err(error) = self.disk.rename(from, path) else {
+        let name = segment_name(number);
+        let closed_bytes = maintenance.spare.take().map(|spare| spare.bytes);
+        let Err(error) = self.dir().rename_open(file, &name) else {
             return Ok(());
         };
         // The manifest still lists the old spare segment, so a retry must not skip its number.
-        if let Some((number, bytes)) = closed {
-            let file = self.disk.open(path);
+        if let Some(bytes) = closed_bytes {
+            let file = self.dir().open_file(&name)?;
             maintenance.spare = Some(Arc::new(Segment {
                 number,
-                path: path.into(),
-                file: file.map_err(|error| PrepareError::Failed(path.into(), error))?,
+                file,
                 bytes,
             }));
         }
-        Err(prepare_error(path)(error))
+        Err(PrepareError::of_repeatable(error))
     }
 
     /// Returns the size of the next segment. Segments start small and double until they reach the
@@ -366,20 +377,14 @@ impl Shared {
         (index.active_bytes * 2).min(most)
     }
 
-    fn take_recycled(
-        &self,
-        maintenance: &mut MaintenanceState,
-        planned: u64,
-    ) -> Option<(Arc<dyn DiskFile>, PathBuf)> {
+    fn take_recycled(&self, maintenance: &mut MaintenanceState, planned: u64) -> Option<File> {
         while planned == self.options.segment_bytes() {
-            let path = maintenance.recycled.pop()?;
-            match self.disk.open(&path) {
+            let name = maintenance.recycled.pop()?;
+            match self.dir().open_file(&name) {
                 Ok(file) if file.length().is_ok_and(|length| length == planned) => {
-                    return Some((file, path));
+                    return Some(file);
                 }
-                _ => {
-                    let _left_for_the_next_start = self.disk.remove(&path);
-                }
+                _ => self.discard(&name),
             }
         }
         None
@@ -388,13 +393,7 @@ impl Shared {
     /// Creates a file of `planned` bytes. If there is not enough disk space, the size is halved
     /// repeatedly, but never below `need`. If the planned size would leave little free space, the
     /// minimum size is used instead.
-    fn make_file(
-        &self,
-        planned: u64,
-        need: u64,
-        fill: bool,
-    ) -> Result<(Arc<dyn DiskFile>, PathBuf, u64), PrepareError> {
-        let path = self.dir.join(PREPARED_NAME);
+    fn make_file(&self, planned: u64, need: u64, fill: bool) -> Result<(File, u64), PrepareError> {
         let least = need
             .next_multiple_of(4096)
             .max(self.options.first_bytes())
@@ -410,29 +409,24 @@ impl Shared {
             None => planned,
         };
         loop {
-            match reserve(&*self.disk, &path, bytes, fill) {
-                Ok(file) => return Ok((file, path, bytes)),
-                Err(error) if is_full(&error) => {
-                    let _room = self.disk.remove(&path);
+            match reserve(self.dir(), PREPARED_NAME, bytes, fill) {
+                Ok(file) => return Ok((file, bytes)),
+                Err(error) if error.is_full() => {
+                    self.discard(PREPARED_NAME);
                     if bytes == least {
                         return Err(PrepareError::Full);
                     }
                     bytes = (bytes / 2).max(least);
                 }
-                Err(error) => return Err(prepare_error(&path)(error)),
+                Err(error) => return Err(PrepareError::of_repeatable(error)),
             }
         }
     }
 }
 
 /// Creates a preallocated file of `bytes` bytes, and zero-fills it if `fill` is set.
-pub(crate) fn reserve(
-    disk: &dyn Disk,
-    path: &Path,
-    bytes: u64,
-    fill: bool,
-) -> io::Result<Arc<dyn DiskFile>> {
-    let file = disk.create(path)?;
+pub(crate) fn reserve(dir: Dir<'_>, name: &str, bytes: u64, fill: bool) -> Result<File, IoError> {
+    let file = dir.create_file(name)?;
     let reserved = match file.reserve(bytes) {
         Err(error) if error.kind() == io::ErrorKind::Unsupported => false,
         other => {

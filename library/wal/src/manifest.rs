@@ -2,17 +2,13 @@
 //! synced. The file has two slots that are overwritten alternately, so it can be updated even on a
 //! full disk.
 
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-
 use minicbor::{Decode, Encode};
 
-use crate::disk::{Disk, DiskFile};
-use crate::error::{Corruption, OpenError};
+use crate::error::{Corruption, Error};
+use crate::fs::{Dir, File, IoError, if_exists};
 use crate::record::Record;
 
-const NAME: &str = "manifest";
+pub(crate) const NAME: &str = "manifest";
 const SLOT_BYTES: usize = 4096;
 /// The limit for generation and segment numbers. No real log reaches it, so a larger number
 /// indicates corruption.
@@ -70,71 +66,53 @@ impl Slot {
 }
 
 pub(crate) struct Manifest {
-    file: Arc<dyn DiskFile>,
-    path: PathBuf,
+    file: File,
     slot: Slot,
 }
 
 impl Manifest {
     pub(crate) fn create(
-        disk: &dyn Disk,
-        dir: &Path,
+        dir: Dir<'_>,
         directory_id: u64,
         listed: SegmentList,
-    ) -> Result<(), OpenError> {
+    ) -> Result<(), IoError> {
         let slot = Slot {
             directory_id,
             generation: 0,
             listed,
         };
-        let path = dir.join(NAME);
         let mut bytes = slot.to_record();
         bytes.resize(2 * SLOT_BYTES, 0);
-        disk.replace_file(&path, &bytes)
-            .map_err(|error| OpenError::io(&path, error))
+        dir.replace_file(NAME, &bytes)
     }
 
     /// Loads the newest valid slot. The other slot may hold a torn update, which is safe to ignore
     /// because that update never completed.
-    pub(crate) fn load(disk: &dyn Disk, dir: &Path, directory_id: u64) -> Result<Self, OpenError> {
-        let path = dir.join(NAME);
-        let bytes = match disk.read_file(&path, 2 * SLOT_BYTES) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(Corruption::new(path, 0, "the file is missing").into());
-            }
-            other => other.map_err(|error| OpenError::io(&path, error))?,
-        };
-        let newest = bytes
+    pub(crate) fn load(dir: Dir<'_>, directory_id: u64) -> Result<Self, Error> {
+        let corrupt = |what| Corruption::new(dir.join(NAME), 0, what);
+        let bytes = if_exists(dir.read_file(NAME, 2 * SLOT_BYTES))?
+            .ok_or_else(|| corrupt("the file is missing"))?;
+        let slot = bytes
             .chunks(SLOT_BYTES)
             .filter_map(|bytes| Slot::from_record(bytes).ok())
             .filter(|slot| slot.directory_id == directory_id && slot.is_plausible())
-            .max_by_key(|slot| slot.generation);
-        let Some(slot) = newest else {
-            return Err(
-                Corruption::new(path, 0, "neither of the manifest's two slots is valid").into(),
-            );
-        };
-        let file = disk
-            .open(&path)
-            .map_err(|error| OpenError::io(&path, error))?;
-        Ok(Self { file, path, slot })
+            .max_by_key(|slot| slot.generation)
+            .ok_or_else(|| corrupt("neither of the manifest's two slots is valid"))?;
+        let file = dir.open_file(NAME)?;
+        Ok(Self { file, slot })
     }
 
     pub(crate) fn listed(&self) -> SegmentList {
         self.slot.listed
     }
 
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
-    }
-
-    pub(crate) fn file(&self) -> &Arc<dyn DiskFile> {
+    pub(crate) fn file(&self) -> &File {
         &self.file
     }
 
     /// Durably updates the manifest. After an error, the log must be closed, because it is unknown
     /// which version is on disk.
-    pub(crate) fn change(&mut self, listed: SegmentList) -> io::Result<()> {
+    pub(crate) fn change(&mut self, listed: SegmentList) -> Result<(), IoError> {
         let former = self.slot.listed;
         assert!(
             listed.first >= former.first
@@ -148,7 +126,7 @@ impl Manifest {
     }
 
     /// Writes and syncs the current version.
-    pub(crate) fn write(&self) -> io::Result<()> {
+    pub(crate) fn write(&self) -> Result<(), IoError> {
         let offset = (self.slot.generation % 2) * SLOT_BYTES as u64;
         self.file.write_at(&self.slot.to_record(), offset)?;
         self.file.sync_data()

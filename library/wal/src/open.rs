@@ -1,7 +1,6 @@
 //! Opens a log in two steps: read the directory, then make what was read durable. Tools that only
 //! inspect a stopped replica skip the second step.
 
-use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
@@ -9,11 +8,11 @@ use std::sync::Arc;
 use littleraft_core::{Identity, Restored};
 
 use crate::crash_recovery::{Torn, recover};
-use crate::directory::{create, lock, remove_leftovers, write_again};
-use crate::disk::{Disk, DiskLock, is_full};
-use crate::error::OpenError;
+use crate::directory::{create, lock, remove_leftovers, rewrite};
+use crate::disk::{Disk, DiskLock};
+use crate::error::Error;
+use crate::fs::{Dir, if_exists};
 use crate::identity;
-use crate::maintenance::Shared;
 use crate::manifest::Manifest;
 use crate::snapshot::SnapshotStore;
 use crate::wal::{Options, Wal};
@@ -37,19 +36,20 @@ impl Wal {
     ///
     /// # Errors
     ///
-    /// See [`OpenError`].
+    /// Fails if the directory is in use, is corrupt or has another format version, or on an I/O
+    /// error. The failed attempt does not destroy any data in the directory.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
         options: Options,
         new: &Identity,
-    ) -> Result<(Self, RecoveredLog), OpenError> {
-        disk.create_dir(dir)
-            .map_err(|error| OpenError::io(dir, error))?;
-        let lock = lock(&*disk, dir)?;
-        let existing = identity::load(&*disk, dir)?;
+    ) -> Result<(Self, RecoveredLog), Error> {
+        let data_dir = Dir::new(&*disk, dir);
+        data_dir.create()?;
+        let lock = lock(data_dir)?;
+        let existing = identity::load(data_dir)?;
         if existing.is_none() {
-            create(&*disk, dir, &options, new)?;
+            create(data_dir, &options, new)?;
         }
         let directory_id = existing.unwrap_or(*new).directory_id;
         OfflineWal::scan(disk, dir, options, directory_id, lock)?.make_durable()
@@ -60,9 +60,9 @@ impl Wal {
     ///
     /// # Errors
     ///
-    /// See [`OpenError`].
-    pub fn identity(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, OpenError> {
-        identity::load(disk, dir)
+    /// Fails if the identity file is corrupt or has another format version, or on an I/O error.
+    pub fn identity(disk: &dyn Disk, dir: &Path) -> Result<Option<Identity>, Error> {
+        identity::load(Dir::new(disk, dir))
     }
 }
 
@@ -82,17 +82,14 @@ impl OfflineWal {
     ///
     /// # Errors
     ///
-    /// See [`OpenError`]. [`OpenError::Locked`] means that the replica is running.
-    pub fn read(
-        disk: Arc<dyn Disk>,
-        dir: &Path,
-        options: Options,
-    ) -> Result<Option<Self>, OpenError> {
+    /// See [`Wal::open`]. [`Error::Locked`] means that the replica is running.
+    pub fn read(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<Option<Self>, Error> {
+        let data_dir = Dir::new(&*disk, dir);
         // Check before taking the lock, which would create a file.
-        let Some(identity) = identity::load(&*disk, dir)? else {
+        let Some(identity) = identity::load(data_dir)? else {
             return Ok(None);
         };
-        let lock = lock(&*disk, dir)?;
+        let lock = lock(data_dir)?;
         Self::scan(disk, dir, options, identity.directory_id, lock).map(Some)
     }
 
@@ -102,9 +99,10 @@ impl OfflineWal {
         options: Options,
         directory_id: u64,
         lock: Box<dyn DiskLock>,
-    ) -> Result<Self, OpenError> {
-        let manifest = Manifest::load(&*disk, dir, directory_id)?;
-        let found = recover(&*disk, dir, directory_id, manifest.listed())?;
+    ) -> Result<Self, Error> {
+        let data_dir = Dir::new(&*disk, dir);
+        let manifest = Manifest::load(data_dir, directory_id)?;
+        let found = recover(data_dir, directory_id, manifest.listed())?;
         let identity = found.identity;
         let torn = found.torn.clone();
         let newest_batch = found.newest_batch.clone();
@@ -146,32 +144,26 @@ impl OfflineWal {
     ///
     /// # Errors
     ///
-    /// See [`OpenError`].
-    pub fn open(self) -> Result<Wal, OpenError> {
+    /// See [`Wal::open`].
+    pub fn open(self) -> Result<Wal, Error> {
         let dir = self.wal.snapshots_dir();
-        match self.wal.shared.disk.sync_dir(&dir) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(OpenError::io(&dir, error))
-            }
-            _ => Ok(self.make_durable()?.0),
-        }
+        if_exists(Dir::new(&*self.wal.shared.disk, &dir).sync())?;
+        Ok(self.make_durable()?.0)
     }
 
     /// Rewrites and syncs the manifest, the newest batch and the identity file.
     ///
     /// A killed process can leave its last write in the page cache, where the data is readable but
     /// not durable. After a failed fsync, the kernel may never write that data to disk.
-    fn make_durable(self) -> Result<(Wal, RecoveredLog), OpenError> {
+    fn make_durable(self) -> Result<(Wal, RecoveredLog), Error> {
         let shared = &*self.wal.shared;
         let active = &self.wal.active;
         let mut state = shared.maintenance();
         // Sync the manifest first, because its on-disk version may still list the leftover files.
-        let written = state.manifest.write();
-        written.map_err(|error| OpenError::io(state.manifest.path(), error))?;
+        state.manifest.write()?;
         state.recycled = remove_leftovers(shared, &state.manifest)?;
-        write_again(active, self.newest_batch)
-            .map_err(|error| OpenError::io(&active.path, error))?;
-        store_identity(shared, &self.found.identity)?;
+        rewrite(&active.file, self.newest_batch)?;
+        store_identity(shared.dir(), &self.found.identity)?;
         drop(state);
         Ok((self.wal, self.found))
     }
@@ -179,12 +171,10 @@ impl OfflineWal {
 
 /// Stores the identity file. On a full disk, it keeps an existing file with the same content, which
 /// was synced before it was renamed into place.
-fn store_identity(Shared { disk, dir, .. }: &Shared, identity: &Identity) -> Result<(), OpenError> {
-    let stored = match identity::store(&**disk, dir, identity) {
-        Err(error) if is_full(&error) && identity::load(&**disk, dir)? == Some(*identity) => {
-            disk.sync_dir(dir)
-        }
-        stored => stored,
-    };
-    stored.map_err(|error| OpenError::io(&identity::path(dir), error))
+fn store_identity(dir: Dir<'_>, identity: &Identity) -> Result<(), Error> {
+    match identity::store(dir, identity) {
+        Err(error) if error.is_full() && identity::load(dir)? == Some(*identity) => dir.sync()?,
+        stored => stored?,
+    }
+    Ok(())
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use littleraft_core::Entry;
 
 use crate::body::decode_entry;
-use crate::error::{Corruption, OpenError, ReadError};
+use crate::error::Error;
 use crate::log_state::{LogState, Run};
 use crate::maintenance::Shared;
 use crate::segment::Segment;
@@ -27,9 +27,9 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// Returns [`ReadError::Compacted`] if the log starts after `first`, and another error if the
+    /// Returns [`Error::Compacted`] if the log starts after `first`, and another error if the
     /// entries are corrupt or unreadable.
-    pub fn read(&self, first: u64, last: u64, max_bytes: usize) -> Result<Vec<Entry>, ReadError> {
+    pub fn read(&self, first: u64, last: u64, max_bytes: usize) -> Result<Vec<Entry>, Error> {
         let mut entries: Vec<Entry> = Vec::new();
         let mut bytes = 0;
         for (segment, run) in self.places(first, last, max_bytes)? {
@@ -73,12 +73,12 @@ impl Reader {
         first: u64,
         last: u64,
         max_bytes: usize,
-    ) -> Result<Vec<(Arc<Segment>, Run)>, ReadError> {
+    ) -> Result<Vec<(Arc<Segment>, Run)>, Error> {
         let index = self.shared.index.read();
         let index = index.unwrap_or_else(PoisonError::into_inner);
         let log = &index.log;
         if first <= log.base.position.index {
-            return Err(ReadError::Compacted {
+            return Err(Error::Compacted {
                 first,
                 base: log.base.position.index,
             });
@@ -104,7 +104,7 @@ impl Reader {
 
     /// Returns the newest entries that fit into `max_bytes`. The last entry is always included,
     /// because a leader needs its timestamp.
-    pub(crate) fn tail(&self, max_bytes: usize) -> Result<Vec<Entry>, OpenError> {
+    pub(crate) fn tail(&self, max_bytes: usize) -> Result<Vec<Entry>, Error> {
         let (first, last) = {
             let index = self.shared.index.read();
             let index = index.unwrap_or_else(PoisonError::into_inner);
@@ -113,13 +113,7 @@ impl Reader {
         if first > last {
             return Ok(Vec::new());
         }
-        let mut entries = self
-            .read(first, last, usize::MAX)
-            .map_err(|error| match error {
-                ReadError::Corrupt(corruption) => OpenError::Corrupt(corruption),
-                ReadError::Io { file, source } => OpenError::io(&file, source),
-                ReadError::Compacted { .. } => unreachable!("the tail starts after the base"),
-            })?;
+        let mut entries = self.read(first, last, usize::MAX)?;
         let mut bytes = 0;
         let fit = entries.iter().rev().take_while(|entry| {
             bytes += entry.bytes();
@@ -146,13 +140,11 @@ fn tail_begin(log: &LogState, max_bytes: usize) -> u64 {
 }
 
 /// Reads the entries of a run up to index `stop`, verifying their checksums and indices.
-fn read_run(segment: &Segment, run: &Run, stop: u64) -> Result<Vec<Entry>, ReadError> {
-    let mut bytes = vec![0; run.span.bytes as usize];
-    let filled = segment
+fn read_run(segment: &Segment, run: &Run, stop: u64) -> Result<Vec<Entry>, Error> {
+    let bytes = segment
         .file
-        .read_at(&mut bytes, run.span.offset)
-        .map_err(|error| ReadError::io(&segment.path, error))?;
-    bytes.truncate(filled);
+        .read_vec(run.span.offset, run.span.bytes as usize)?;
+    let filled = bytes.len();
     let mut input = Bytes::from(bytes);
     let mut entries = Vec::new();
     for index in run.first..=stop {
@@ -160,7 +152,7 @@ fn read_run(segment: &Segment, run: &Run, stop: u64) -> Result<Vec<Entry>, ReadE
         let entry = decode_entry(&mut input).filter(|entry| entry.position.index == index);
         let Some(entry) = entry else {
             let what = format!("entry {index} does not match its checksum");
-            return Err(Corruption::new(&segment.path, offset, what).into());
+            return Err(segment.corruption(offset, what).into());
         };
         entries.push(entry);
     }

@@ -1,12 +1,10 @@
 //! Segment headers and batch headers.
 
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-
 use littleraft_core::Identity;
 use minicbor::{Decode, Encode};
 
-use crate::disk::DiskFile;
+use crate::error::Corruption;
+use crate::fs::File;
 use crate::record::Record;
 
 /// The size of a segment header and of a batch header. It is fixed, so that a batch's body can be
@@ -19,10 +17,15 @@ pub(crate) const ALIGNMENT: usize = 16;
 /// A segment's file.
 pub(crate) struct Segment {
     pub(crate) number: u64,
-    pub(crate) path: PathBuf,
-    pub(crate) file: Arc<dyn DiskFile>,
+    pub(crate) file: File,
     /// The file's size in bytes, all of which is preallocated.
     pub(crate) bytes: u64,
+}
+
+impl Segment {
+    pub(crate) fn corruption(&self, offset: u64, what: impl Into<String>) -> Corruption {
+        Corruption::new(self.file.path(), offset, what)
+    }
 }
 
 /// The end of the chain of batches.
@@ -116,10 +119,6 @@ impl BatchHeader {
 
 pub(crate) fn segment_name(number: u64) -> String {
     format!("{number:016x}.wal")
-}
-
-pub(crate) fn segment_path(dir: &Path, number: u64) -> PathBuf {
-    dir.join(segment_name(number))
 }
 
 /// Parses the segment number from a file name.

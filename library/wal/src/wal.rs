@@ -9,8 +9,9 @@ use littleraft_core::{Identity, Restored, Write};
 
 use crate::body::{encode_batch, entry_is_sound};
 use crate::crash_recovery::{ScanResult, check_length};
-use crate::disk::{Disk, DiskFile, DiskLock};
-use crate::error::{AppendError, Corruption, OpenError, ReadError};
+use crate::disk::{Disk, DiskLock};
+use crate::error::{Corruption, Error};
+use crate::fs::File;
 use crate::identity;
 use crate::log_state::{LogState, Run};
 use crate::maintenance::{Index, Maintainer, MaintenanceState, Shared};
@@ -79,8 +80,8 @@ pub struct Appended {
 /// The write-ahead log in a data directory.
 ///
 /// One thread appends. [`Wal::reader`] and [`Wal::maintainer`] return handles for other threads.
-/// Any error except [`AppendError::NoSpace`], [`AppendError::TooLarge`] and
-/// [`AppendError::BadEntry`] closes the log permanently.
+/// Any error of a write except [`Error::NoSpace`], [`Error::TooLarge`] and [`Error::BadEntry`]
+/// closes the log permanently.
 pub struct Wal {
     pub(crate) shared: Arc<Shared>,
     pub(crate) active: Arc<Segment>,
@@ -91,9 +92,9 @@ pub struct Wal {
     chain: Chain,
     /// Whether the next batch must start a new segment, because a torn write follows `end`.
     must_roll: bool,
-    /// The manifest's file and path. They are kept here so that they can be used without taking the
-    /// lock, which the maintenance thread may hold.
-    manifest: (Arc<dyn DiskFile>, PathBuf),
+    /// The manifest's file. It is kept here so that it can be checked without taking the lock,
+    /// which the maintenance thread may hold.
+    manifest: File,
     /// The reusable buffer for encoding batches.
     buffer: BytesMut,
 }
@@ -119,7 +120,7 @@ impl Wal {
                 offset: found.end,
             },
         };
-        let manifest_file = (manifest.file().clone(), manifest.path().to_path_buf());
+        let manifest_file = manifest.file().clone();
         let maintenance = MaintenanceState {
             manifest,
             spare: found.spare,
@@ -153,7 +154,7 @@ impl Wal {
         look(&index.unwrap_or_else(PoisonError::into_inner).log)
     }
 
-    pub(crate) fn restored(&self) -> Result<Restored, OpenError> {
+    pub(crate) fn restored(&self) -> Result<Restored, Error> {
         let log = self.with_log(LogState::draft);
         Ok(Restored {
             hard_state: log.hard_state,
@@ -175,13 +176,13 @@ impl Wal {
     ///
     /// # Errors
     ///
-    /// After [`AppendError::NoSpace`], [`AppendError::TooLarge`] or [`AppendError::BadEntry`],
-    /// nothing other than that metadata was written. Any other error closes the log permanently.
+    /// After [`Error::NoSpace`], [`Error::TooLarge`] or [`Error::BadEntry`], nothing other than
+    /// that metadata was written. Any other error closes the log permanently.
     ///
     /// # Panics
     ///
     /// Panics if a write's entries are not contiguous with the log.
-    pub fn append(&mut self, writes: &[&Write]) -> Result<Appended, AppendError> {
+    pub fn append(&mut self, writes: &[&Write]) -> Result<Appended, Error> {
         self.shared.check_open()?;
         if writes.is_empty() {
             return Ok(self.shared.appended());
@@ -189,7 +190,7 @@ impl Wal {
         self.check(writes)?;
         let kept = self.shared.options.kept_bytes();
         match self.write_batch(writes, kept) {
-            Err(AppendError::NoSpace { .. }) if self.make_room(writes)? => {
+            Err(Error::NoSpace { .. }) if self.make_room(writes)? => {
                 self.write_batch(writes, kept)?;
             }
             written => written?,
@@ -207,7 +208,7 @@ impl Wal {
     /// # Panics
     ///
     /// Panics like [`Wal::append`], and if the directory id differs, because all files record it.
-    pub fn set_identity(&mut self, new: &Identity, writes: &[&Write]) -> Result<(), AppendError> {
+    pub fn set_identity(&mut self, new: &Identity, writes: &[&Write]) -> Result<(), Error> {
         assert_eq!(new.directory_id, self.shared.directory_id);
         self.shared.check_open()?;
         self.check(writes)?;
@@ -216,9 +217,7 @@ impl Wal {
             .inspect_err(|_| self.identity = former)?;
         // Without a checkpoint, corruption of this batch could restore the former identity.
         self.checkpoint()?;
-        let Shared { disk, dir, .. } = &*self.shared;
-        identity::store(&**disk, dir, new)
-            .map_err(|error| self.shared.fail(identity::path(dir), error))
+        identity::store(self.shared.dir(), new).map_err(|error| self.shared.fail(error))
     }
 
     /// Stores the snapshot metadata from `writes` ahead of the writes themselves, and drops the
@@ -226,7 +225,7 @@ impl Wal {
     ///
     /// Without this step, a log that has filled its disk would stay full, because the metadata that
     /// frees space would be queued after the writes that need the space.
-    fn make_room(&mut self, writes: &[&Write]) -> Result<bool, AppendError> {
+    fn make_room(&mut self, writes: &[&Write]) -> Result<bool, Error> {
         let active = self.active.number;
         let Some(write) = self.with_log(|log| log.write_that_frees_a_segment(writes, active))
         else {
@@ -243,8 +242,8 @@ impl Wal {
     ///
     /// # Errors
     ///
-    /// Returns [`AppendError::Failed`] or [`AppendError::Closed`].
-    pub fn checkpoint(&self) -> Result<(), AppendError> {
+    /// Returns [`Error::Failed`] or [`Error::Closed`].
+    pub fn checkpoint(&self) -> Result<(), Error> {
         self.shared.checkpoint()
     }
 
@@ -253,16 +252,14 @@ impl Wal {
     ///
     /// # Errors
     ///
-    /// Returns [`ReadError::Corrupt`] if either file or the directory was deleted, renamed or
+    /// Returns [`Error::Corrupt`] if either file or the directory was deleted, renamed or
     /// replaced, or if the segment was truncated. Do not acknowledge further appends after this
-    /// error. Returns [`ReadError::Io`] if the check could not be performed, in which case the
+    /// error. Any other error means that the check could not be performed, in which case the
     /// files may still be intact.
-    pub fn check_files(&self) -> Result<(), ReadError> {
-        let (manifest, path) = &self.manifest;
-        check_location(&**manifest, path)?;
-        let Segment { file, path, .. } = &*self.active;
-        check_location(&**file, path)?;
-        let length = file.length().map_err(|error| ReadError::io(path, error))?;
+    pub fn check_files(&self) -> Result<(), Error> {
+        check_location(&self.manifest)?;
+        check_location(&self.active.file)?;
+        let length = self.active.file.length()?;
         Ok(check_length(&self.active, length, self.active.bytes)?)
     }
 
@@ -272,9 +269,9 @@ impl Wal {
     ///
     /// # Errors
     ///
-    /// Returns [`AppendError::Failed`] or [`AppendError::Closed`]. A full disk is not an error, and
+    /// Returns [`Error::Failed`] or [`Error::Closed`]. A full disk is not an error, and
     /// is reported through `low_space`.
-    pub fn maintenance(&mut self) -> Result<Appended, AppendError> {
+    pub fn maintenance(&mut self) -> Result<Appended, Error> {
         self.shared.maintain()
     }
 
@@ -299,13 +296,13 @@ impl Wal {
     }
 
     /// Validates writes before they are stored, so that crash recovery never has to reject them.
-    fn check(&self, writes: &[&Write]) -> Result<(), AppendError> {
+    fn check(&self, writes: &[&Write]) -> Result<(), Error> {
         let mut draft = self.with_log(LogState::draft);
         let mut bytes = 0;
         for write in writes {
             let bad = write.entries.iter().find(|entry| !entry_is_sound(entry));
             if let Some(entry) = bad {
-                return Err(AppendError::BadEntry {
+                return Err(Error::BadEntry {
                     index: entry.position.index,
                 });
             }
@@ -317,7 +314,7 @@ impl Wal {
                 .sum::<usize>();
         }
         if bytes > APPEND_BYTES_MAX {
-            return Err(AppendError::TooLarge {
+            return Err(Error::TooLarge {
                 bytes: bytes as u64,
                 limit: APPEND_BYTES_MAX as u64,
             });
@@ -328,7 +325,7 @@ impl Wal {
     /// Writes and syncs one batch, and makes its entries readable. If the active segment is full,
     /// the batch is written to the next segment. The batch is rejected if it would leave fewer than
     /// `kept` bytes free and no next segment is available.
-    fn write_batch(&mut self, writes: &[&Write], kept: u64) -> Result<(), AppendError> {
+    fn write_batch(&mut self, writes: &[&Write], kept: u64) -> Result<(), Error> {
         let mut buffer = std::mem::take(&mut self.buffer);
         let mut runs = encode_batch(&mut buffer, None, writes);
         let needed = self.end + buffer.len().next_multiple_of(ALIGNMENT) as u64;
@@ -352,7 +349,7 @@ impl Wal {
     }
 
     /// Writes the batch at the end of the active segment, and returns its offset.
-    fn write_to_active_segment(&mut self, buffer: &mut [u8]) -> Result<u64, AppendError> {
+    fn write_to_active_segment(&mut self, buffer: &mut [u8]) -> Result<u64, Error> {
         let chain = BatchHeader::write(buffer, self.identity, self.active.number, self.chain);
         self.write_synced(&self.active, buffer, self.end)?;
         let offset = self.end;
@@ -363,7 +360,7 @@ impl Wal {
 
     /// Starts the next segment with this batch, and returns the batch's offset. The segment header
     /// and the batch still take one write and one fsync.
-    fn write_next_segment(&mut self, buffer: &mut [u8], kept: u64) -> Result<u64, AppendError> {
+    fn write_next_segment(&mut self, buffer: &mut [u8], kept: u64) -> Result<u64, Error> {
         let end = buffer.len().next_multiple_of(ALIGNMENT) as u64;
         let next = self.next_segment(end + kept)?;
         let header = SegmentHeader {
@@ -382,30 +379,25 @@ impl Wal {
         Ok(HEADER_BYTES as u64)
     }
 
-    fn next_segment(&self, need: u64) -> Result<Arc<Segment>, AppendError> {
+    fn next_segment(&self, need: u64) -> Result<Arc<Segment>, Error> {
         let mut maintenance = self.shared.maintenance();
         // Skip zero-filling, because it would delay this append. The trade-off is that later
         // appends to this segment are slower.
         let ready = self.shared.prepare(&mut maintenance, need, false)?;
         let spare = maintenance.spare.clone().filter(|_| ready);
-        spare.ok_or_else(|| AppendError::NoSpace {
+        spare.ok_or_else(|| Error::NoSpace {
             dir: self.shared.dir.clone(),
             bytes: need,
         })
     }
 
-    fn write_synced(
-        &self,
-        segment: &Segment,
-        bytes: &[u8],
-        offset: u64,
-    ) -> Result<(), AppendError> {
+    fn write_synced(&self, segment: &Segment, bytes: &[u8], offset: u64) -> Result<(), Error> {
         let written = segment.file.write_at(bytes, offset);
         // A failed write or fsync is never retried, because the page cache can no longer be
         // trusted.
         written
             .and_then(|()| segment.file.sync_data())
-            .map_err(|error| self.shared.fail(segment.path.clone(), error))
+            .map_err(|error| self.shared.fail(error))
     }
 
     /// Makes `next` the active segment, after its first batch has been synced. `maintenance` then
@@ -444,13 +436,11 @@ impl Drop for Wal {
     }
 }
 
-fn check_location(file: &dyn DiskFile, path: &Path) -> Result<(), ReadError> {
-    if !file
-        .is_at(path)
-        .map_err(|error| ReadError::io(path, error))?
-    {
-        let what = "the file or its directory was deleted, renamed or replaced while in use (if it was renamed, move it back)";
-        return Err(Corruption::new(path, 0, what).into());
+fn check_location(file: &File) -> Result<(), Error> {
+    if !file.is_in_place()? {
+        let what = "the file or its directory was deleted, renamed or replaced while in use (if it \
+                    was renamed, move it back)";
+        return Err(Corruption::new(file.path(), 0, what).into());
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use littleraft_core::{HardState, Identity, MemberId, ReplicaId, Write};
-use littleraft_wal::{OpenError, Options, RealDisk, Wal};
+use littleraft_wal::{Error, Options, RealDisk, Wal};
 
 /// A directory that is removed when the test ends.
 struct Scratch(PathBuf);
@@ -34,7 +34,7 @@ fn identity() -> Identity {
     }
 }
 
-fn open(dir: &Path) -> Result<(Wal, littleraft_wal::RecoveredLog), OpenError> {
+fn open(dir: &Path) -> Result<(Wal, littleraft_wal::RecoveredLog), Error> {
     Wal::open(Arc::new(RealDisk), dir, Options::default(), &identity())
 }
 
@@ -68,7 +68,7 @@ fn log_persists_across_restarts_and_is_locked() {
     let error = open(&dir)
         .map(|_| ())
         .expect_err("directory should be locked");
-    assert!(matches!(error, OpenError::Locked { .. }), "{error}");
+    assert!(matches!(error, Error::Locked { .. }), "{error}");
     drop(wal);
     let (_wal, recovered) = open(&dir).expect("opens");
     assert_eq!(recovered.identity, joined);

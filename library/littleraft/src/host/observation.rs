@@ -1,7 +1,7 @@
 //! What a simulator needs for its checks and faults, but cannot get through the public API.
 
 use littleraft_core::{Identity, Input, Outputs, Raft, Restored, Write};
-use littleraft_wal::{AppendError, Maintainer};
+use littleraft_wal::{Error as WalError, Maintainer};
 
 use crate::error::corruption::Corruption;
 use crate::error::{StartError, StopReason};
@@ -24,7 +24,7 @@ pub enum Observation<'a> {
     /// These writes are about to be appended to the log.
     Appending(&'a [&'a Write]),
     /// These writes are durable, unless there is an error.
-    Appended(&'a [&'a Write], Option<&'a AppendError>),
+    Appended(&'a [&'a Write], Option<&'a WalError>),
     /// The applier has taken its queued work, which it begins when it is next polled.
     Applying,
     /// The member has stopped, and waits for its workers.

@@ -3,7 +3,9 @@
 use std::io::{self, BufWriter, Write};
 
 use littleraft_core::{LogId, Restored, SnapshotMeta};
-use littleraft_wal::{Corruption, SnapshotError, SnapshotReader, SnapshotStore, SnapshotWriter};
+use littleraft_wal::{
+    Corruption, Error as WalError, SnapshotReader, SnapshotStore, SnapshotWriter,
+};
 
 use crate::error::StorageError;
 use crate::state_machine::raw::Snapshot;
@@ -28,7 +30,7 @@ impl SnapshotFiles {
     pub(super) fn recover(
         store: SnapshotStore,
         log: &Restored,
-    ) -> Result<(Self, Option<SnapshotMeta>), SnapshotError> {
+    ) -> Result<(Self, Option<SnapshotMeta>), WalError> {
         // A durable state machine may need no snapshot, so `reconcile` checks the coverage.
         let found = store.newest(LogId::default())?;
         for corruption in &found.corrupt {
@@ -81,8 +83,8 @@ impl SnapshotFiles {
             .at(position)
             .map_err(|error| match (error, self.corruption.clone()) {
                 // The snapshot was deleted in favor of newer ones, which are corrupt.
-                (SnapshotError::Missing { log_base, .. }, Some(corruption)) => {
-                    snapshot_failed(SnapshotError::Unusable {
+                (WalError::MissingSnapshot { log_base, .. }, Some(corruption)) => {
+                    snapshot_failed(WalError::CorruptSnapshot {
                         corruption,
                         log_base,
                     })
@@ -123,10 +125,10 @@ impl Write for FileWriter<'_> {
     }
 }
 
-pub(super) fn snapshot_failed(error: SnapshotError) -> StorageError {
+pub(super) fn snapshot_failed(error: WalError) -> StorageError {
     match error {
-        SnapshotError::NoSpace { .. } => StorageError::no_space(error),
-        SnapshotError::Unusable { .. } => StorageError::Corrupt(error.to_string().into()),
+        WalError::DiskFull { .. } => StorageError::no_space(error),
+        WalError::CorruptSnapshot { .. } => StorageError::Corrupt(error.to_string().into()),
         other => StorageError::fatal(other),
     }
 }

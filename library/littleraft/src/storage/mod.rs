@@ -12,9 +12,7 @@ use bytes::Bytes;
 use littleraft_core::{
     Codec, Identity, LogId, Membership, ReplicaId, Restored, SnapshotMeta, Write,
 };
-use littleraft_wal::{
-    AppendError, Appended, Disk, OpenError, Options, ReadError, SnapshotStore, Wal,
-};
+use littleraft_wal::{Appended, Disk, Error as WalError, Options, SnapshotStore, Wal};
 
 use self::files::{SnapshotFiles, snapshot_failed};
 use crate::callback::contain_panic;
@@ -251,33 +249,33 @@ pub(crate) fn append_to(
     wal: &mut Wal,
     writes: &[&Write],
     host: &dyn Host,
-) -> Result<Appended, AppendError> {
+) -> Result<Appended, WalError> {
     host.observe(Observation::Appending(writes));
     let result = wal.append(writes);
     host.observe(Observation::Appended(writes, result.as_ref().err()));
     result
 }
 
-pub(crate) fn open_failed(error: OpenError) -> StorageError {
+pub(crate) fn open_failed(error: WalError) -> StorageError {
     match error {
-        OpenError::Corrupt(_) => StorageError::Corrupt(error.to_string().into()),
+        WalError::Corrupt(_) => StorageError::Corrupt(error.to_string().into()),
         _ => StorageError::fatal(error),
     }
 }
 
-pub(crate) fn read_failed(error: ReadError) -> StorageError {
+pub(crate) fn read_failed(error: WalError) -> StorageError {
     match error {
-        ReadError::Compacted { .. } => StorageError::Compacted(error.to_string().into()),
-        ReadError::Corrupt(_) => StorageError::Corrupt(error.to_string().into()),
+        WalError::Compacted { .. } => StorageError::Compacted(error.to_string().into()),
+        WalError::Corrupt(_) => StorageError::Corrupt(error.to_string().into()),
         _ => StorageError::fatal(error),
     }
 }
 
 /// A write may fail because the directory has disappeared, which counts as corruption.
-pub(crate) fn append_failed(wal: &Wal, error: AppendError) -> StorageError {
+pub(crate) fn append_failed(wal: &Wal, error: WalError) -> StorageError {
     match (wal.check_files(), &error) {
-        (Err(lost @ ReadError::Corrupt(_)), _) => read_failed(lost),
-        (_, AppendError::NoSpace { .. }) => StorageError::no_space(error),
+        (Err(lost @ WalError::Corrupt(_)), _) => read_failed(lost),
+        (_, WalError::NoSpace { .. }) => StorageError::no_space(error),
         _ => StorageError::fatal(error),
     }
 }

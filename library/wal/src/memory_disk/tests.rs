@@ -1,6 +1,7 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use crate::fs::Dir;
 use crate::{Disk, MemoryDisk, maintenance};
 
 fn path(text: &str) -> &Path {
@@ -51,7 +52,7 @@ fn writes_overwrite_and_extend_a_file() -> io::Result<()> {
 fn zero_filled_segment_uses_no_memory() -> io::Result<()> {
     let disk = disk_with_file()?;
     let name = path("dir/segment");
-    let file = maintenance::reserve(&disk, name, 4 << 20, true)?;
+    let file = maintenance::reserve(Dir::new(&disk, path("dir")), "segment", 4 << 20, true)?;
     assert_eq!(file.length()?, 4 << 20);
     assert_eq!(disk.tree().file(name)?.state().data.capacity(), 0);
     Ok(())

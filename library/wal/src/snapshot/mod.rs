@@ -4,7 +4,6 @@
 mod reader;
 mod receive;
 
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,8 +12,9 @@ use bytes::{BufMut, BytesMut};
 use littleraft_core::{LogId, SnapshotMeta};
 use minicbor::{Decode, Encode};
 
-use crate::disk::{Disk, DiskFile, is_full};
-use crate::error::Corruption;
+use crate::disk::Disk;
+use crate::error::{Corruption, Error};
+use crate::fs::{Dir, File, IoError, if_exists};
 use crate::record::Record;
 use crate::segment::file_number;
 pub use reader::SnapshotReader;
@@ -52,69 +52,6 @@ impl Record for Trailer {
     const PADDED_BYTES: usize = 48;
 }
 
-/// An error returned when a snapshot cannot be written, stored or opened.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum SnapshotError {
-    /// The disk is full. The unfinished snapshot was removed.
-    #[error("no space left for the snapshot {}; free up disk space", file.display())]
-    NoSpace {
-        /// The file.
-        file: PathBuf,
-    },
-    /// The snapshot was created in another data directory, so it does not match this log.
-    #[error(
-        "snapshot {} belongs to data directory {recorded:016x}, not to {given:016x}; move it out \
-         of this directory and retry", file.display()
-    )]
-    DirectoryMismatch {
-        /// The file.
-        file: PathBuf,
-        /// The id of the data directory that the snapshot belongs to.
-        recorded: u64,
-        /// The id of the data directory that the file was found in.
-        given: u64,
-    },
-    /// The newest snapshot is corrupt, and no older snapshot covers all of the compacted entries.
-    #[error(
-        "{corruption}; no older snapshot covers the entries missing from the log, which \
-         begins after {log_base}"
-    )]
-    Unusable {
-        /// The corruption in the newest snapshot.
-        corruption: Corruption,
-        /// The position after which the log begins.
-        log_base: LogId,
-    },
-    /// No snapshot covers all of the entries that were compacted from the log.
-    #[error("no snapshot in {} covers the entries missing from the log, which begins after {log_base}", dir.display())]
-    Missing {
-        /// The snapshots' directory.
-        dir: PathBuf,
-        /// The position after which the log begins.
-        log_base: LogId,
-    },
-    /// A file could not be read or written.
-    #[error("{} could not be read or written: {source}; check the disk", file.display())]
-    Io {
-        /// The file or directory.
-        file: PathBuf,
-        /// The underlying I/O error.
-        source: io::Error,
-    },
-}
-
-impl SnapshotError {
-    fn io(file: &Path, source: io::Error) -> Self {
-        let file = file.to_path_buf();
-        if is_full(&source) {
-            Self::NoSpace { file }
-        } else {
-            Self::Io { file, source }
-        }
-    }
-}
-
 /// The directory that holds a replica's two newest snapshots.
 #[derive(Clone)]
 pub struct SnapshotStore {
@@ -136,7 +73,7 @@ pub struct NewestSnapshot {
     /// Newer snapshots that were skipped because they are corrupt. The caller should log them.
     pub corrupt: Vec<Corruption>,
     /// The I/O error of a newer snapshot that was skipped. That snapshot may be intact.
-    pub unreadable: Option<SnapshotError>,
+    pub unreadable: Option<Error>,
 }
 
 impl SnapshotStore {
@@ -147,23 +84,23 @@ impl SnapshotStore {
     ///
     /// # Errors
     ///
-    /// Returns [`SnapshotError::DirectoryMismatch`] if a snapshot was created in another data
+    /// Returns [`Error::ForeignSnapshot`] if a snapshot was created in another data
     /// directory, and another error if I/O fails.
-    pub fn open(disk: Arc<dyn Disk>, dir: &Path, directory_id: u64) -> Result<Self, SnapshotError> {
-        let failed = |error| SnapshotError::io(dir, error);
-        disk.create_dir(dir).map_err(failed)?;
-        for name in disk.list(dir).map_err(failed)? {
+    pub fn open(disk: Arc<dyn Disk>, dir: &Path, directory_id: u64) -> Result<Self, Error> {
+        let store = Self::existing(disk, dir, directory_id);
+        let dir = store.dir();
+        dir.create()?;
+        for name in dir.list()? {
             if file_number(&name, TEMPORARY).is_some() {
-                disk.remove(&dir.join(name)).map_err(failed)?;
+                dir.remove_file(&name)?;
             }
         }
-        disk.sync_dir(dir).map_err(failed)?;
-        let store = Self::existing(disk, dir, directory_id);
+        dir.sync()?;
         for position in store.list()? {
             // Check older snapshots too, because a later call to `finish` could otherwise delete a
             // snapshot that belongs to another data directory. Other errors are ignored here,
             // because `newest` reports those that matter.
-            if let Err(error @ SnapshotError::DirectoryMismatch { .. }) = store.read(position) {
+            if let Err(error @ Error::ForeignSnapshot { .. }) = store.read(position) {
                 return Err(error);
             }
         }
@@ -180,16 +117,17 @@ impl SnapshotStore {
         }
     }
 
+    fn dir(&self) -> Dir<'_> {
+        Dir::new(&*self.disk, &self.dir)
+    }
+
     /// Returns the positions of the finished snapshots, oldest first. They may be corrupt.
     ///
     /// # Errors
     ///
     /// Fails on an I/O error.
-    pub fn list(&self) -> Result<Vec<LogId>, SnapshotError> {
-        let names = match self.disk.list(&self.dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            other => other.map_err(|error| SnapshotError::io(&self.dir, error))?,
-        };
+    pub fn list(&self) -> Result<Vec<LogId>, Error> {
+        let names = if_exists(self.dir().list())?.unwrap_or_default();
         let mut positions: Vec<_> = names.iter().filter_map(|name| parse_name(name)).collect();
         positions.sort_by_key(|position| position.index);
         Ok(positions)
@@ -201,9 +139,9 @@ impl SnapshotStore {
     ///
     /// # Errors
     ///
-    /// Returns [`SnapshotError::Unusable`] or [`SnapshotError::Missing`] if there is no such
+    /// Returns [`Error::CorruptSnapshot`] or [`Error::MissingSnapshot`] if there is no such
     /// snapshot, and another error if I/O fails.
-    pub fn newest(&self, log_base: LogId) -> Result<NewestSnapshot, SnapshotError> {
+    pub fn newest(&self, log_base: LogId) -> Result<NewestSnapshot, Error> {
         let mut corrupt = Vec::new();
         let mut unreadable = None;
         for position in self.list()?.into_iter().rev() {
@@ -211,7 +149,7 @@ impl SnapshotStore {
                 break;
             }
             match self.open_checked(position) {
-                Ok(Ok(snapshot)) => {
+                Ok(snapshot) => {
                     let snapshot = Some(snapshot);
                     return Ok(NewestSnapshot {
                         snapshot,
@@ -219,7 +157,7 @@ impl SnapshotStore {
                         unreadable,
                     });
                 }
-                Ok(Err(corruption)) => corrupt.push(corruption),
+                Err(Error::Corrupt(corruption)) => corrupt.push(corruption),
                 Err(error) => unreadable = Some(error),
             }
         }
@@ -233,11 +171,11 @@ impl SnapshotStore {
         }
         unreadable.map_or(Ok(()), Err)?;
         Err(match corrupt.into_iter().next() {
-            Some(corruption) => SnapshotError::Unusable {
+            Some(corruption) => Error::CorruptSnapshot {
                 corruption,
                 log_base,
             },
-            None => SnapshotError::Missing {
+            None => Error::MissingSnapshot {
                 dir: self.dir.clone(),
                 log_base,
             },
@@ -248,42 +186,36 @@ impl SnapshotStore {
     ///
     /// # Errors
     ///
-    /// Returns [`SnapshotError::Missing`] if it does not exist, [`SnapshotError::Unusable`] if it
+    /// Returns [`Error::MissingSnapshot`] if it does not exist, [`Error::CorruptSnapshot`] if it
     /// is corrupt, and another error if I/O fails.
-    pub fn at(&self, position: LogId) -> Result<SnapshotReader, SnapshotError> {
+    pub fn at(&self, position: LogId) -> Result<SnapshotReader, Error> {
         let dir = self.dir.clone();
         let log_base = position;
         if !self.list()?.contains(&position) {
-            return Err(SnapshotError::Missing { dir, log_base });
+            return Err(Error::MissingSnapshot { dir, log_base });
         }
-        let unusable = |corruption| SnapshotError::Unusable {
-            corruption,
-            log_base,
-        };
-        self.read(position)?.map_err(unusable)
+        match self.read(position) {
+            Err(Error::Corrupt(corruption)) => Err(Error::CorruptSnapshot {
+                corruption,
+                log_base,
+            }),
+            other => other,
+        }
     }
 
-    fn read(&self, position: LogId) -> Result<Result<SnapshotReader, Corruption>, SnapshotError> {
-        let path = self.dir.join(name(position));
-        SnapshotReader::open(&*self.disk, &path, self.directory_id)
+    fn read(&self, position: LogId) -> Result<SnapshotReader, Error> {
+        SnapshotReader::new(self.dir().open_file(&name(position))?, self.directory_id)
     }
 
-    fn open_checked(
-        &self,
-        position: LogId,
-    ) -> Result<Result<SnapshotReader, Corruption>, SnapshotError> {
-        let mut reader = match self.read(position)? {
-            Ok(reader) => reader,
-            Err(corruption) => return Ok(Err(corruption)),
-        };
-        if reader.base.position != position {
-            let what = format!(
-                "the snapshot is at {}, expected {position}",
-                reader.base.position
-            );
-            return Ok(Err(Corruption::new(reader.path, 0, what)));
+    fn open_checked(&self, position: LogId) -> Result<SnapshotReader, Error> {
+        let mut reader = self.read(position)?;
+        let found = reader.base().position;
+        if found != position {
+            let what = format!("the snapshot is at {found}, expected {position}");
+            return Err(Corruption::new(reader.file.path(), 0, what).into());
         }
-        Ok(reader.check()?.map(|()| reader))
+        reader.check()?;
+        Ok(reader)
     }
 
     /// Starts writing a snapshot of the state at `base`. It becomes visible when
@@ -292,20 +224,15 @@ impl SnapshotStore {
     /// # Errors
     ///
     /// Fails on an I/O error.
-    pub fn begin(&self, base: &SnapshotMeta) -> Result<SnapshotWriter, SnapshotError> {
+    pub fn begin(&self, base: &SnapshotMeta) -> Result<SnapshotWriter, Error> {
         let number = self.temporaries.fetch_add(1, Ordering::Relaxed);
-        let path = self.dir.join(format!("{number:016x}{TEMPORARY}"));
-        let file = self.disk.create(&path);
-        let file = file.map_err(|error| SnapshotError::io(&path, error))?;
-        Ok(self.writer(base, file, path))
+        let file = self
+            .dir()
+            .create_file(&format!("{number:016x}{TEMPORARY}"))?;
+        Ok(self.writer(base, file))
     }
 
-    fn writer(
-        &self,
-        base: &SnapshotMeta,
-        file: Arc<dyn DiskFile>,
-        path: PathBuf,
-    ) -> SnapshotWriter {
+    fn writer(&self, base: &SnapshotMeta, file: File) -> SnapshotWriter {
         let label = Label {
             directory_id: self.directory_id,
             base: base.clone(),
@@ -316,7 +243,7 @@ impl SnapshotStore {
             store: self.clone(),
             unfinished: Unfinished {
                 disk: self.disk.clone(),
-                path: Some(path),
+                path: file.path().to_path_buf(),
                 is_kept: false,
             },
             file,
@@ -334,18 +261,13 @@ impl SnapshotStore {
     /// # Errors
     ///
     /// Fails on an I/O error.
-    pub fn remove(&self, position: LogId) -> Result<(), SnapshotError> {
-        let path = self.dir.join(name(position));
-        match self.disk.remove(&path) {
-            // Two writers that finish concurrently may remove the same snapshot.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            removed => removed.map_err(|error| SnapshotError::io(&path, error))?,
-        }
-        let synced = self.disk.sync_dir(&self.dir);
-        synced.map_err(|error| SnapshotError::io(&self.dir, error))
+    pub fn remove(&self, position: LogId) -> Result<(), Error> {
+        // Two writers that finish concurrently may remove the same snapshot.
+        if_exists(self.dir().remove_file(&name(position)))?;
+        Ok(self.dir().sync()?)
     }
 
-    fn remove_old(&self) -> Result<(), SnapshotError> {
+    fn remove_old(&self) -> Result<(), Error> {
         let positions = self.list()?;
         let old_count = positions.len().saturating_sub(KEPT);
         positions[..old_count]
@@ -353,7 +275,8 @@ impl SnapshotStore {
             .try_for_each(|position| self.remove(*position))?;
         // A partially received snapshot is obsolete once a newer snapshot is complete.
         let newest = positions.last().map(|position| name(*position));
-        self.remove_parts(|part| newest.as_deref().is_some_and(|newest| part < newest))
+        self.remove_parts(|part| newest.as_deref().is_some_and(|newest| part < newest))?;
+        Ok(())
     }
 }
 
@@ -376,14 +299,15 @@ pub(crate) fn is_own_file(name: &str) -> bool {
 /// A file that is removed on drop, unless it is finished or marked to be kept.
 struct Unfinished {
     disk: Arc<dyn Disk>,
-    path: Option<PathBuf>,
+    path: PathBuf,
     is_kept: bool,
 }
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        if let Some(path) = self.path.as_ref().filter(|_| !self.is_kept) {
-            let _the_next_start_removes_it_otherwise = self.disk.remove(path);
+        if !self.is_kept {
+            // If this fails, the next startup removes the file.
+            let _ = self.disk.remove(&self.path);
         }
     }
 }
@@ -393,7 +317,7 @@ impl Drop for Unfinished {
 pub struct SnapshotWriter {
     store: SnapshotStore,
     unfinished: Unfinished,
-    file: Arc<dyn DiskFile>,
+    file: File,
     base: SnapshotMeta,
     /// The offset of the content in the file.
     content: u64,
@@ -427,7 +351,7 @@ impl SnapshotWriter {
     /// # Errors
     ///
     /// Fails on an I/O error, after which the writer should be dropped.
-    pub fn write(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
         self.checksum = crc32c::crc32c_append(self.checksum, bytes);
         self.length += bytes.len() as u64;
         self.buffer.put_slice(bytes);
@@ -444,7 +368,7 @@ impl SnapshotWriter {
     /// # Errors
     ///
     /// See [`SnapshotWriter::write`].
-    pub fn chunk(&mut self, offset: u64, bytes: &[u8]) -> Result<u64, SnapshotError> {
+    pub fn chunk(&mut self, offset: u64, bytes: &[u8]) -> Result<u64, Error> {
         let known = self.length.checked_sub(offset);
         let new = known.and_then(|known| bytes.get(usize::try_from(known).ok()?..));
         if let Some(new) = new {
@@ -453,20 +377,14 @@ impl SnapshotWriter {
         Ok(self.length)
     }
 
-    fn write_out(&mut self) -> Result<(), SnapshotError> {
-        let written = self.file.write_at(&self.buffer, self.written);
-        written.map_err(|error| self.failed(error))?;
+    fn write_out(&mut self) -> Result<(), IoError> {
+        self.file.write_at(&self.buffer, self.written)?;
         self.written += self.buffer.len() as u64;
         self.buffer.clear();
         Ok(())
     }
 
-    fn failed(&self, error: io::Error) -> SnapshotError {
-        let path = self.unfinished.path.as_deref();
-        SnapshotError::io(path.unwrap_or(&self.store.dir), error)
-    }
-
-    fn end(&mut self) -> Result<(), SnapshotError> {
+    fn end(&mut self) -> Result<(), IoError> {
         let length = self.length;
         let checksum = self.checksum;
         self.buffer.put(Trailer { length, checksum }.to_record());
@@ -480,20 +398,14 @@ impl SnapshotWriter {
     /// # Errors
     ///
     /// Fails on an I/O error, after which the snapshot may or may not exist.
-    pub fn finish(mut self) -> Result<SnapshotMeta, SnapshotError> {
+    pub fn finish(mut self) -> Result<SnapshotMeta, Error> {
         self.end()?;
-        let flushed = self.file.sync_data();
-        flushed.map_err(|error| self.failed(error))?;
-        let store = self.store.clone();
-        let path = store.dir.join(name(self.base.position));
-        if let Some(temporary) = &self.unfinished.path {
-            let renamed = store.disk.rename(temporary, &path);
-            renamed.map_err(|error| SnapshotError::io(&path, error))?;
-        }
-        self.unfinished.path = None;
-        let synced = store.disk.sync_dir(&store.dir);
-        synced.map_err(|error| SnapshotError::io(&store.dir, error))?;
-        store.remove_old()?;
+        self.file.sync_data()?;
+        let dir = self.store.dir();
+        dir.rename_open(&mut self.file, &name(self.base.position))?;
+        self.unfinished.is_kept = true;
+        dir.sync()?;
+        self.store.remove_old()?;
         Ok(self.base)
     }
 }

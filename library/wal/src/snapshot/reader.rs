@@ -1,22 +1,19 @@
 //! Reads and verifies snapshot files.
 
 use std::io::{self, Read, Seek, SeekFrom};
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use littleraft_core::SnapshotMeta;
 
-use super::{BUFFER_BYTES, LABEL_BYTES_MAX, Label, SnapshotError, Trailer};
-use crate::disk::{Disk, DiskFile};
-use crate::error::Corruption;
+use super::{BUFFER_BYTES, LABEL_BYTES_MAX, Label, Trailer};
+use crate::error::{Corruption, Error};
+use crate::fs::{File, IoError};
 use crate::record::Record;
 
 /// A reader that verifies a snapshot's content while reading it. If the content is corrupt, the
 /// read that reaches the end fails with [`io::ErrorKind::InvalidData`].
 pub struct SnapshotReader {
-    pub(super) file: Arc<dyn DiskFile>,
-    pub(super) path: PathBuf,
+    pub(super) file: File,
     pub(super) base: SnapshotMeta,
     pub(super) content: u64,
     pub(super) length: u64,
@@ -27,44 +24,26 @@ pub struct SnapshotReader {
     pub(super) summed_to: u64,
 }
 
-littleraft_core::impl_debug!(SnapshotReader { path, base });
+littleraft_core::impl_debug!(SnapshotReader { file, base });
 
 impl SnapshotReader {
-    pub(super) fn open(
-        disk: &dyn Disk,
-        path: &Path,
-        directory_id: u64,
-    ) -> Result<Result<Self, Corruption>, SnapshotError> {
-        let failed = |error| SnapshotError::io(path, error);
-        let corrupt = |offset, what: String| Ok(Err(Corruption::new(path, offset, what)));
-        let file = disk.open(path).map_err(failed)?;
-        let read = |offset, length| {
-            let mut bytes = vec![0; length];
-            let filled = file.read_at(&mut bytes, offset).map_err(failed)?;
-            bytes.truncate(filled);
-            Ok(bytes)
-        };
-        let file_bytes = file.length().map_err(failed)?;
-        let end = file_bytes.saturating_sub(Trailer::PADDED_BYTES as u64);
-        let trailer = match Trailer::from_record(&read(end, Trailer::PADDED_BYTES)?) {
-            Ok(trailer) => trailer,
-            Err(error) => return corrupt(end, format!("invalid snapshot trailer: {error}")),
-        };
+    pub(super) fn new(file: File, directory_id: u64) -> Result<Self, Error> {
+        let corrupt = |offset, what: String| Corruption::new(file.path(), offset, what);
+        let end = file.length()?.saturating_sub(Trailer::PADDED_BYTES as u64);
+        let trailer = Trailer::from_record(&file.read_vec(end, Trailer::PADDED_BYTES)?)
+            .map_err(|error| corrupt(end, format!("invalid snapshot trailer: {error}")))?;
         let content = end.saturating_sub(trailer.length);
-        let label = match Label::from_record(&read(0, content.min(LABEL_BYTES_MAX) as usize)?) {
-            Ok(label) => label,
-            Err(error) => return corrupt(0, format!("invalid snapshot header: {error}")),
-        };
+        let label = Label::from_record(&file.read_vec(0, content.min(LABEL_BYTES_MAX) as usize)?)
+            .map_err(|error| corrupt(0, format!("invalid snapshot header: {error}")))?;
         if label.directory_id != directory_id {
-            return Err(SnapshotError::DirectoryMismatch {
-                file: path.to_path_buf(),
+            return Err(Error::ForeignSnapshot {
+                file: file.path().to_path_buf(),
                 recorded: label.directory_id,
                 given: directory_id,
             });
         }
-        Ok(Ok(Self {
+        Ok(Self {
             file,
-            path: path.to_path_buf(),
             base: label.base,
             content,
             length: trailer.length,
@@ -72,7 +51,7 @@ impl SnapshotReader {
             offset: 0,
             running_checksum: 0,
             summed_to: 0,
-        }))
+        })
     }
 
     /// Returns the snapshot metadata.
@@ -113,24 +92,24 @@ impl SnapshotReader {
     }
 
     /// Verifies the whole content, and rewinds to its start.
-    pub(super) fn check(&mut self) -> Result<Result<(), Corruption>, SnapshotError> {
+    pub(super) fn check(&mut self) -> Result<(), Error> {
         let mut buffer = vec![0; BUFFER_BYTES];
-        let checked = loop {
+        loop {
             match self.read(&mut buffer) {
-                Ok(0) => break Ok(()),
+                Ok(0) => break,
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    break Err(Corruption::new(
-                        &self.path,
-                        self.content,
-                        "checksum mismatch",
-                    ));
+                    let path = self.file.path();
+                    return Err(Corruption::new(path, self.content, "checksum mismatch").into());
                 }
-                Err(error) => return Err(SnapshotError::io(&self.path, error)),
+                Err(source) => {
+                    let path = self.file.path().to_path_buf();
+                    return Err(IoError { path, source }.into());
+                }
             }
-        };
+        }
         self.rewind();
-        Ok(checked)
+        Ok(())
     }
 }
 
@@ -147,7 +126,7 @@ impl Read for SnapshotReader {
         self.offset += count as u64;
         let is_wrong = self.summed_to == self.length && self.running_checksum != self.checksum;
         if is_wrong || count < wanted {
-            let what = format!("snapshot {} is corrupt", self.path.display());
+            let what = format!("snapshot {} is corrupt", self.file.path().display());
             return Err(io::Error::new(io::ErrorKind::InvalidData, what));
         }
         Ok(count)

@@ -1,11 +1,11 @@
 //! Resumable snapshot transfers on the receiving side. A partially received snapshot is kept when
 //! its writer is dropped, so that a later writer can resume the transfer.
 
-use std::io;
-
 use littleraft_core::{LogId, SnapshotMeta};
 
-use super::{BUFFER_BYTES, SnapshotError, SnapshotStore, SnapshotWriter};
+use super::{BUFFER_BYTES, SnapshotStore, SnapshotWriter};
+use crate::error::Error;
+use crate::fs::{IoError, if_exists};
 use crate::segment::file_number;
 
 /// The file name suffix of partially received snapshots.
@@ -26,42 +26,28 @@ impl SnapshotStore {
     /// # Errors
     ///
     /// Fails on an I/O error.
-    pub fn receive(
-        &self,
-        base: &SnapshotMeta,
-        content: &str,
-    ) -> Result<SnapshotWriter, SnapshotError> {
+    pub fn receive(&self, base: &SnapshotMeta, content: &str) -> Result<SnapshotWriter, Error> {
         let LogId { index, term } = base.position;
         let part = format!("{index:016x}-{term:016x}-{content}{PART}");
         self.remove_parts(|name| name != part)?;
-        let path = self.dir.join(part);
-        let failed = |error| SnapshotError::io(&path, error);
-        let found = match self.disk.open(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            other => Some(other.map_err(failed)?),
-        };
-        if let Some(file) = found {
-            let mut writer = self.writer(base, file, path.clone());
-            if writer.resume().map_err(failed)? {
+        if let Some(file) = if_exists(self.dir().open_file(&part))? {
+            let mut writer = self.writer(base, file);
+            if writer.resume()? {
                 writer.keep_unfinished();
                 return Ok(writer);
             }
         }
-        let file = self.disk.create(&path).map_err(failed)?;
-        let mut writer = self.writer(base, file, path.clone());
+        let file = self.dir().create_file(&part)?;
+        let mut writer = self.writer(base, file);
         writer.write_out()?;
         writer.keep_unfinished();
         Ok(writer)
     }
 
-    pub(super) fn remove_parts(&self, which: impl Fn(&str) -> bool) -> Result<(), SnapshotError> {
-        let names = self.disk.list(&self.dir);
-        let names = names.map_err(|error| SnapshotError::io(&self.dir, error))?;
-        for name in names {
+    pub(super) fn remove_parts(&self, which: impl Fn(&str) -> bool) -> Result<(), IoError> {
+        for name in self.dir().list()? {
             if is_part(&name) && which(&name) {
-                let path = self.dir.join(name);
-                let removed = self.disk.remove(&path);
-                removed.map_err(|error| SnapshotError::io(&path, error))?;
+                self.dir().remove_file(&name)?;
             }
         }
         Ok(())
@@ -81,7 +67,7 @@ impl SnapshotWriter {
 
     /// Resumes from the file's existing content if the file starts with this snapshot's header.
     /// Returns whether the header matched.
-    fn resume(&mut self) -> io::Result<bool> {
+    fn resume(&mut self) -> Result<bool, IoError> {
         let mut header = vec![0; self.buffer.len()];
         let filled = self.file.read_at(&mut header, 0)?;
         if filled < header.len() || header != self.buffer {

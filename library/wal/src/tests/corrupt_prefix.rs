@@ -7,8 +7,8 @@ use littleraft_core::{Identity, Restored, Write};
 
 use super::disk::TestDisk;
 use super::harness::*;
-use crate::segment::segment_path;
-use crate::{OpenError, Wal, drop_corrupt_prefix};
+use crate::segment::segment_name;
+use crate::{Error, Wal, drop_corrupt_prefix};
 
 /// Returns a log with `count` appends of three entries each.
 fn log_of(count: u64) -> (Arc<TestDisk>, Wal, Vec<Write>) {
@@ -24,7 +24,7 @@ fn log_of(count: u64) -> (Arc<TestDisk>, Wal, Vec<Write>) {
 }
 
 fn segment(number: u64) -> PathBuf {
-    segment_path(Path::new(DIR), number)
+    Path::new(DIR).join(segment_name(number))
 }
 
 fn flip(disk: &TestDisk, path: &Path, offset: usize) {
@@ -50,7 +50,7 @@ fn closed_log() -> (Arc<TestDisk>, Restored) {
     (disk.after_kill(), model(&writes))
 }
 
-fn compact(disk: &TestDisk, index: u64, term: u64) -> Result<bool, OpenError> {
+fn compact(disk: &TestDisk, index: u64, term: u64) -> Result<bool, Error> {
     let state = write_with_base(index, term).base.unwrap();
     drop_corrupt_prefix(disk, Path::new(DIR), identity().directory_id, &state)
 }

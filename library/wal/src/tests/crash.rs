@@ -9,7 +9,7 @@ use littleraft_core::{Restored, Write};
 use super::disk::TestDisk;
 use super::harness::*;
 use crate::segment::ALIGNMENT;
-use crate::{OpenError, Wal};
+use crate::{Error, Wal};
 
 const SECTOR_BYTES: usize = 512;
 
@@ -156,7 +156,7 @@ fn rot(
                         path.display()
                     );
                 }
-                Err(OpenError::Corrupt(_) | OpenError::FormatMismatch { .. }) => rejected += 1,
+                Err(Error::Corrupt(_) | Error::FormatMismatch { .. }) => rejected += 1,
                 Err(other) => panic!("byte {at} of {}: {other}", path.display()),
             }
         }
@@ -249,7 +249,7 @@ fn missing_file_is_reported_as_corruption() {
         let error = open(&image)
             .map(|_| ())
             .expect_err("missing file should be detected");
-        assert!(matches!(error, OpenError::Corrupt(_)), "{error}");
+        assert!(matches!(error, Error::Corrupt(_)), "{error}");
         assert!(error.to_string().contains("missing"), "{error}");
     }
 }

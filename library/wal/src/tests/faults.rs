@@ -10,7 +10,7 @@ use littleraft_core::{Entry, HardState, LogId, MemberId, Write};
 use super::disk::{Op, TestDisk};
 use super::harness::*;
 use crate::segment::HEADER_BYTES;
-use crate::{AppendError, OpenError, ReadError, Wal};
+use crate::{Error, Wal};
 
 #[test]
 fn append_is_one_write_and_one_sync_even_in_a_new_segment() {
@@ -43,15 +43,15 @@ fn failed_write_or_fsync_closes_the_log() {
         disk.fail_op(at, io::ErrorKind::Other);
         let next = write(2, 1, 1);
         let error = wal.append(&[&next]).expect_err(doing);
-        assert!(matches!(error, AppendError::Failed { .. }), "{error}");
+        assert!(matches!(error, Error::Failed { .. }), "{error}");
         assert!(error.to_string().contains("must stop"), "{error}");
         disk.take_ops();
         for _ in 0..2 {
             let error = wal.append(&[&next]).expect_err("log should stay closed");
-            assert!(matches!(error, AppendError::Closed { .. }), "{error}");
+            assert!(matches!(error, Error::Closed { .. }), "{error}");
         }
-        assert!(matches!(wal.checkpoint(), Err(AppendError::Closed { .. })));
-        assert!(matches!(wal.maintenance(), Err(AppendError::Closed { .. })));
+        assert!(matches!(wal.checkpoint(), Err(Error::Closed { .. })));
+        assert!(matches!(wal.maintenance(), Err(Error::Closed { .. })));
         assert_eq!(
             disk.take_ops(),
             [],
@@ -197,7 +197,7 @@ fn log_with_recycled_files_opens_on_a_full_disk() {
 }
 
 /// Appends an entry, compacts the log, and preallocates the next segment.
-fn step(wal: &mut Wal, index: u64) -> Result<(), AppendError> {
+fn step(wal: &mut Wal, index: u64) -> Result<(), Error> {
     let writes = [&write(index, 1, 1), &write_with_base(index - 1, 1)];
     wal.append(&writes)?;
     wal.maintenance().map(drop)
@@ -223,10 +223,7 @@ fn full_disk_rejects_appends_until_space_is_freed() {
         wal.maintenance()
             .expect("a full disk should not fail maintenance");
     };
-    assert!(
-        matches!(rejected, AppendError::NoSpace { .. }),
-        "{rejected}"
-    );
+    assert!(matches!(rejected, Error::NoSpace { .. }), "{rejected}");
     assert!(
         warned,
         "low space should be reported before an append is rejected"
@@ -265,10 +262,7 @@ fn descriptor_exhaustion_rejects_appends_temporarily() {
                 let kept_up = wal.maintenance();
                 kept_up.expect("too many open files should not fail maintenance");
             };
-            assert!(
-                matches!(rejected, AppendError::NoSpace { .. }),
-                "{rejected}"
-            );
+            assert!(matches!(rejected, Error::NoSpace { .. }), "{rejected}");
             let (_, recovered) = open(&disk.after_power_cut()).expect("opens");
             assert_eq!(recovered.restored, model(&writes));
             disk.set_openings(None);
@@ -327,7 +321,7 @@ fn directory_lock_is_exclusive() {
     let error = open(&disk)
         .map(|_| ())
         .expect_err("directory should be locked");
-    assert!(matches!(error, OpenError::Locked { .. }), "{error}");
+    assert!(matches!(error, Error::Locked { .. }), "{error}");
     drop(wal);
     open(&disk).expect("a reader should not hold the lock");
     assert_eq!(reader.read(1, 9, 9).expect("reads").len(), 0);
@@ -340,10 +334,7 @@ fn entry_with_a_bad_checksum_is_rejected() {
     let mut bad = write(1, 2, 1);
     Arc::make_mut(&mut bad.entries)[1].checksum ^= 1;
     let error = wal.append(&[&bad]).expect_err("append should be rejected");
-    assert!(
-        matches!(error, AppendError::BadEntry { index: 2, .. }),
-        "{error}"
-    );
+    assert!(matches!(error, Error::BadEntry { index: 2, .. }), "{error}");
     wal.append(&[&write(1, 2, 1)])
         .expect("next append should succeed");
 }
@@ -374,10 +365,7 @@ fn reads_respect_limits_and_detect_corruption() {
     assert_eq!(reader.read(4, 7, two).expect("reads"), expected[1..3]);
     assert_eq!(reader.read(8, 9, 1).expect("reads"), []);
     let error = reader.read(2, 7, 1).expect_err("entry should be compacted");
-    assert!(
-        matches!(error, ReadError::Compacted { base: 2, .. }),
-        "{error}"
-    );
+    assert!(matches!(error, Error::Compacted { base: 2, .. }), "{error}");
     for path in disk.paths() {
         if path.extension() == Some("wal".as_ref()) {
             let rotten = disk.bytes(&path).iter().map(|byte| byte ^ 1).collect();
@@ -387,7 +375,7 @@ fn reads_respect_limits_and_detect_corruption() {
     let error = reader
         .read(3, 7, 10_000)
         .expect_err("corruption should be detected");
-    assert!(matches!(error, ReadError::Corrupt(_)), "{error}");
+    assert!(matches!(error, Error::Corrupt(_)), "{error}");
 }
 
 /// If only the first batch or only the next header is corrupt, the data that follows it shows that
@@ -416,7 +404,7 @@ fn corrupt_first_batch_is_detected_despite_corrupt_next_header() {
         }
         let opened = open(&image).map(|(_, recovered)| recovered.restored);
         match opened {
-            Err(OpenError::Corrupt(_)) => {}
+            Err(Error::Corrupt(_)) => {}
             // The last segment may be preallocated and unused.
             Ok(_) if pair[1] == segments[segments.len() - 1] => {}
             other => panic!("{pair:?}: {other:?}"),
@@ -488,7 +476,7 @@ fn failed_replacement_of_the_spare_segment_can_be_retried() {
     let (disk, mut wal) = with_spare();
     disk.fail_op(rename.expect("renames"), io::ErrorKind::StorageFull);
     let failed = wal.append(&[&large]);
-    assert!(matches!(failed, Err(AppendError::NoSpace { .. })));
+    assert!(matches!(failed, Err(Error::NoSpace { .. })));
     wal.append(&[&large]).expect("appends");
     drop(wal);
     let (_, recovered) = open(&disk.after_power_cut()).expect("opens");
@@ -514,7 +502,7 @@ fn append_beyond_the_limit_is_rejected_without_writing() {
     let error = wal
         .append(&[&large])
         .expect_err("append should be rejected");
-    assert!(matches!(error, AppendError::TooLarge { .. }), "{error}");
+    assert!(matches!(error, Error::TooLarge { .. }), "{error}");
     assert_eq!(disk.take_ops(), []);
     wal.append(&[&write(1, 2, 1)])
         .expect("next append should succeed");
@@ -530,7 +518,7 @@ fn fill(disk: &TestDisk, wal: &mut Wal) -> Write {
         let next = write(index, 1, 1);
         match wal.append(&[&next]) {
             Ok(_) => {}
-            Err(AppendError::NoSpace { .. }) => return next,
+            Err(Error::NoSpace { .. }) => return next,
             Err(error) => panic!("{error}"),
         }
     }

@@ -10,7 +10,7 @@ use littleraft_core::{
 };
 
 use super::disk::TestDisk;
-use crate::{OpenError, Options, RecoveredLog, Wal};
+use crate::{Error, Options, RecoveredLog, Wal};
 
 pub(super) const DIR: &str = "data";
 
@@ -30,7 +30,7 @@ pub(super) fn small() -> Options {
     }
 }
 
-pub(super) fn open(disk: &Arc<TestDisk>) -> Result<(Wal, RecoveredLog), OpenError> {
+pub(super) fn open(disk: &Arc<TestDisk>) -> Result<(Wal, RecoveredLog), Error> {
     Wal::open(disk.clone(), Path::new(DIR), small(), &identity())
 }
 

@@ -8,7 +8,7 @@ use littleraft_core::{Identity, ReplicaId, Write};
 
 use super::disk::TestDisk;
 use super::harness::*;
-use crate::{OpenError, Wal};
+use crate::{Error, Wal};
 
 /// The identity of a directory that has no cluster yet.
 fn unjoined() -> Identity {
@@ -91,7 +91,7 @@ fn log_without_an_identity_file_is_corrupt() {
     open(&disk).expect("opens");
     crate::Disk::remove(&*disk, &dir.join("identity")).expect("removes");
     for result in [Wal::identity(&*disk, dir).map(drop), open(&disk).map(drop)] {
-        assert!(matches!(result, Err(OpenError::Corrupt(_))), "{result:?}");
+        assert!(matches!(result, Err(Error::Corrupt(_))), "{result:?}");
     }
 }
 
@@ -108,7 +108,7 @@ fn older_format_is_not_corruption() {
         .map(drop)
         .expect_err("format should be rejected");
     assert!(
-        matches!(error, OpenError::FormatMismatch { found: 8, .. }),
+        matches!(error, Error::FormatMismatch { found: 8, .. }),
         "{error}"
     );
     assert_eq!(disk.take_ops(), []);

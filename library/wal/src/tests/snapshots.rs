@@ -9,12 +9,12 @@ use littleraft_core::{LogId, SnapshotMeta};
 
 use super::disk::TestDisk;
 use super::harness::write_with_base;
-use crate::{Disk, SnapshotError, SnapshotStore, SnapshotWriter};
+use crate::{Disk, Error, SnapshotStore, SnapshotWriter};
 
 const DIR: &str = "snapshots";
 const DIRECTORY_ID: u64 = 0x1234_5678;
 
-fn open(disk: &Arc<TestDisk>, directory_id: u64) -> Result<SnapshotStore, SnapshotError> {
+fn open(disk: &Arc<TestDisk>, directory_id: u64) -> Result<SnapshotStore, Error> {
     SnapshotStore::open(disk.clone(), Path::new(DIR), directory_id)
 }
 
@@ -36,7 +36,7 @@ fn short(index: u64) -> Vec<u8> {
     content(index)[..90].to_vec()
 }
 
-fn save(store: &SnapshotStore, index: u64, content: &[u8]) -> Result<(), SnapshotError> {
+fn save(store: &SnapshotStore, index: u64, content: &[u8]) -> Result<(), Error> {
     let mut writer = store.begin(&base(index))?;
     for chunk in content.chunks(50_001) {
         writer.write(chunk)?;
@@ -124,7 +124,7 @@ fn corrupt_snapshot_falls_back_to_the_older_one() {
         assert_eq!(snapshot.base().position.index, 10);
         // Here the log starts after the older snapshot, so neither is usable.
         match store.newest(LogId::new(11, 1)) {
-            Err(SnapshotError::Unusable { .. }) => {}
+            Err(Error::CorruptSnapshot { .. }) => {}
             other => panic!("byte {at}: {:?}", other.map(|newest| newest.corrupt)),
         }
     }

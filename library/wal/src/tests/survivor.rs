@@ -1,7 +1,6 @@
 //! Tests of quorum-loss recovery, which creates a new cluster from the last surviving replica. A
 //! crash at any step must leave the directory in either the old or the new cluster.
 
-use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,7 +13,7 @@ use littleraft_core::{
 use super::crash::files;
 use super::disk::TestDisk;
 use super::harness::*;
-use crate::{Disk, OfflineWal, OpenError};
+use crate::{Disk, Error, OfflineWal};
 
 const NEW: u64 = 0xc2;
 
@@ -71,7 +70,7 @@ fn written() -> Arc<TestDisk> {
     disk.after_power_cut()
 }
 
-fn read(disk: &Arc<TestDisk>) -> Result<Option<OfflineWal>, OpenError> {
+fn read(disk: &Arc<TestDisk>) -> Result<Option<OfflineWal>, Error> {
     OfflineWal::read(disk.clone(), Path::new(DIR), small())
 }
 
@@ -80,18 +79,18 @@ fn survivor(disk: &Arc<TestDisk>) -> OfflineWal {
     found.expect("directory should contain a replica")
 }
 
-fn move_to(disk: &Arc<TestDisk>, cluster: u64, write: &Write) -> Result<(), Box<dyn Error>> {
+fn move_to(disk: &Arc<TestDisk>, cluster: u64, write: &Write) -> Result<(), Error> {
     let identity = Identity {
         cluster,
         ..identity()
     };
-    Ok(survivor(disk).open()?.set_identity(&identity, &[write])?)
+    survivor(disk).open()?.set_identity(&identity, &[write])
 }
 
 /// Starts a recovery, or syncs an earlier one, like the command-line tool.
-fn recover(disk: &Arc<TestDisk>) -> Result<(), Box<dyn Error>> {
+fn recover(disk: &Arc<TestDisk>) -> Result<(), Error> {
     if survivor(disk).identity().cluster == NEW {
-        return Ok(survivor(disk).open()?.checkpoint()?);
+        return survivor(disk).open()?.checkpoint();
     }
     move_to(disk, NEW, &alone())
 }
@@ -191,7 +190,7 @@ fn inspection_is_read_only_and_takes_the_lock() {
     let error = open(&disk)
         .map(drop)
         .expect_err("inspection should hold the lock");
-    assert!(matches!(error, OpenError::Locked { .. }), "{error}");
+    assert!(matches!(error, Error::Locked { .. }), "{error}");
     drop(looked_at);
     assert_eq!(disk.take_ops(), []);
     assert_eq!(contents(&disk), found);
@@ -280,7 +279,7 @@ fn partly_moved_directory_is_corrupt() {
             disk.lose_file(&path);
         }
         let error = open(&disk).map(drop).expect_err("the log is incomplete");
-        assert!(matches!(error, OpenError::Corrupt(_)), "{name}: {error}");
+        assert!(matches!(error, Error::Corrupt(_)), "{name}: {error}");
     }
 }
 

@@ -9,7 +9,7 @@ use super::crash::{files, finished, history};
 use super::disk::{Op, TestDisk};
 use super::harness::*;
 use crate::segment::ALIGNMENT;
-use crate::{CorruptDirectory, OpenError, ReadError, Wal};
+use crate::{CorruptDirectory, Error, Wal};
 
 type Fault = fn(&mut Vec<u8>, usize);
 
@@ -33,7 +33,7 @@ fn check_every_tail(disk: &TestDisk, fault: Fault, allowed: &[Restored]) {
             let place = || format!("{} from byte {at}", path.display());
             match open(&image) {
                 Ok((_, found)) => assert!(allowed.contains(&found.restored), "{}", place()),
-                Err(OpenError::Corrupt(_)) => rejected += 1,
+                Err(Error::Corrupt(_)) => rejected += 1,
                 Err(other) => panic!("{}: {other}", place()),
             }
         }
@@ -116,7 +116,7 @@ fn open_log_detects_lost_files() {
         let (disk, wal) = finished(&[write(1, 1, 1)]);
         wal.check_files().expect("files should be intact");
         fault(&disk);
-        assert!(matches!(wal.check_files(), Err(ReadError::Corrupt(_))));
+        assert!(matches!(wal.check_files(), Err(Error::Corrupt(_))));
     }
 }
 
@@ -133,7 +133,7 @@ fn repair_sees_the_readable_hard_state_or_an_error() {
         image.fail_reads(&path);
         let found = read(&image);
         assert!(
-            matches!(found, Err(OpenError::Io { .. })),
+            matches!(found, Err(Error::Io { .. })),
             "{path:?}: {found:?}"
         );
     }

@@ -21,10 +21,7 @@ const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[
     ("library/littleraft/src/error/join.rs", &["JoinError"]),
     ("library/littleraft/src/error/start.rs", &["StartError"]),
     ("library/littleraft/src/repair/mod.rs", &["RepairError"]),
-    (
-        "library/wal/src/error.rs",
-        &["Corruption", "OpenError", "AppendError"],
-    ),
+    ("library/wal/src/error.rs", &["Corruption", "Error"]),
 ];
 
 /// The minimum length of a phrase that is unlikely to match by accident.
@@ -34,6 +31,12 @@ const DISTINCTIVE_LEN: usize = 18;
 const LIBRARY_ONLY: &[&str] = &[
     "the state machine contains data from outside the cluster",
     "waiting to be initialized, or to be added to a cluster",
+];
+
+/// The key phrases of log errors for data that was compacted or replaced while it was being read.
+const OBSOLETE_READS: &[&str] = &[
+    "is covered by the snapshot at",
+    "covers the entries missing from the log, which begins after",
 ];
 
 /// Reads a source file and joins string literals that are continued with a backslash.
@@ -130,7 +133,8 @@ fn every_fatal_error_is_documented() {
         for name in *names {
             for message in error_messages(&source, name) {
                 let phrase = key_phrase(&message);
-                if !document.contains(&phrase) && !LIBRARY_ONLY.contains(&phrase.as_str()) {
+                let is_exempt = [LIBRARY_ONLY, OBSOLETE_READS].concat().contains(&&*phrase);
+                if !document.contains(&phrase) && !is_exempt {
                     undocumented.push(format!("{name}: {phrase}"));
                 }
             }

@@ -7,7 +7,7 @@ use littleraft::error::{StartError, StopReason};
 use littleraft::internal::{Corruption, Injector, Observation};
 use littleraft::transport::{Cluster, Inbox, Message};
 use littleraft_core::{Fetch, MemberId, Outputs, Raft, RaftEvent, Write};
-use littleraft_wal::AppendError;
+use littleraft_wal::Error as WalError;
 
 use crate::checks::Durable;
 
@@ -68,9 +68,7 @@ impl Recorder {
             Observation::Entering(identity) => *durable.entered() = Some(identity),
             Observation::Appending(writes) => durable.appending(writes),
             Observation::Appended(writes, None) => durable.appended(writes),
-            Observation::Appended(_, Some(AppendError::NoSpace { .. })) => {
-                self.push(Record::LogFull)
-            }
+            Observation::Appended(_, Some(WalError::NoSpace { .. })) => self.push(Record::LogFull),
             Observation::Appended(_, Some(_)) => {}
             Observation::Opening => self.push(Record::Opening),
             Observation::Started(raft, injector) => {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use littleraft::internal::Injector;
 use littleraft_core::message::{Body, SnapshotOutcome};
 use littleraft_core::{MemberId, Membership, Message, Raft};
-use littleraft_wal::AppendError;
+use littleraft_wal::Error as WalError;
 
 use super::leader_tasks::RunningTasks;
 use super::process::{AnyReplica, Process};
@@ -77,7 +77,7 @@ impl<M: Simulated> Running<M> {
     }
 
     /// Records the end of the log in the manifest, as the replica does once a second.
-    pub(crate) fn checkpoint(&self) -> Result<(), AppendError> {
+    pub(crate) fn checkpoint(&self) -> Result<(), WalError> {
         self.injector.maintainer.checkpoint()?;
         self.injector.maintainer.run().map(drop)
     }

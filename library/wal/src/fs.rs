@@ -1,0 +1,171 @@
+//! Files and directories that know their path, so that each I/O error names it.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::disk::{Disk, DiskFile, DiskLock, is_full, is_out_of_files};
+
+/// A directory on a [`Disk`].
+#[derive(Clone, Copy)]
+pub(crate) struct Dir<'a> {
+    disk: &'a dyn Disk,
+    path: &'a Path,
+}
+
+impl<'a> Dir<'a> {
+    pub(crate) fn new(disk: &'a dyn Disk, path: &'a Path) -> Self {
+        Self { disk, path }
+    }
+
+    pub(crate) fn path(self) -> &'a Path {
+        self.path
+    }
+
+    pub(crate) fn join(self, name: &str) -> PathBuf {
+        self.path.join(name)
+    }
+
+    /// Durably creates the directory, unless it exists.
+    pub(crate) fn create(self) -> Result<(), IoError> {
+        with_path(self.path, |path| self.disk.create_dir(path))
+    }
+
+    pub(crate) fn list(self) -> Result<Vec<String>, IoError> {
+        with_path(self.path, |path| self.disk.list(path))
+    }
+
+    pub(crate) fn sync(self) -> Result<(), IoError> {
+        with_path(self.path, |path| self.disk.sync_dir(path))
+    }
+
+    pub(crate) fn lock(self, name: &str) -> Result<Box<dyn DiskLock>, IoError> {
+        with_path(&self.join(name), |path| self.disk.lock(path))
+    }
+
+    pub(crate) fn open_file(self, name: &str) -> Result<File, IoError> {
+        let path = self.join(name);
+        let handle = with_path(&path, |path| self.disk.open(path))?;
+        Ok(File { handle, path })
+    }
+
+    pub(crate) fn create_file(self, name: &str) -> Result<File, IoError> {
+        let path = self.join(name);
+        let handle = with_path(&path, |path| self.disk.create(path))?;
+        Ok(File { handle, path })
+    }
+
+    pub(crate) fn read_file(self, name: &str, limit: usize) -> Result<Vec<u8>, IoError> {
+        with_path(&self.join(name), |path| self.disk.read_file(path, limit))
+    }
+
+    pub(crate) fn replace_file(self, name: &str, bytes: &[u8]) -> Result<(), IoError> {
+        with_path(&self.join(name), |path| self.disk.replace_file(path, bytes))
+    }
+
+    pub(crate) fn remove_file(self, name: &str) -> Result<(), IoError> {
+        with_path(&self.join(name), |path| self.disk.remove(path))
+    }
+
+    pub(crate) fn rename(self, from: &str, to: &str) -> Result<(), IoError> {
+        with_path(&self.join(to), |to| self.disk.rename(&self.join(from), to))
+    }
+
+    /// Renames an open file, and updates its path.
+    pub(crate) fn rename_open(self, file: &mut File, to: &str) -> Result<(), IoError> {
+        let to = self.join(to);
+        with_path(&to, |to| self.disk.rename(&file.path, to))?;
+        file.path = to;
+        Ok(())
+    }
+}
+
+/// An open file. The methods have the contracts of [`DiskFile`].
+#[derive(Clone)]
+pub(crate) struct File {
+    handle: Arc<dyn DiskFile>,
+    path: PathBuf,
+}
+
+littleraft_core::impl_debug!(File { path });
+
+impl File {
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(crate) fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), IoError> {
+        with_path(&self.path, |_| self.handle.write_at(bytes, offset))
+    }
+
+    pub(crate) fn read_at(&self, buffer: &mut [u8], offset: u64) -> Result<usize, IoError> {
+        with_path(&self.path, |_| self.handle.read_at(buffer, offset))
+    }
+
+    /// Returns `length` bytes at `offset`, or fewer at the end of the file.
+    pub(crate) fn read_vec(&self, offset: u64, length: usize) -> Result<Vec<u8>, IoError> {
+        let mut bytes = vec![0; length];
+        let filled = self.read_at(&mut bytes, offset)?;
+        bytes.truncate(filled);
+        Ok(bytes)
+    }
+
+    pub(crate) fn sync_data(&self) -> Result<(), IoError> {
+        with_path(&self.path, |_| self.handle.sync_data())
+    }
+
+    pub(crate) fn reserve(&self, bytes: u64) -> Result<(), IoError> {
+        with_path(&self.path, |_| self.handle.reserve(bytes))
+    }
+
+    pub(crate) fn length(&self) -> Result<u64, IoError> {
+        with_path(&self.path, |_| self.handle.length())
+    }
+
+    /// Returns whether the path still refers to this file.
+    pub(crate) fn is_in_place(&self) -> Result<bool, IoError> {
+        with_path(&self.path, |path| self.handle.is_at(path))
+    }
+}
+
+/// An I/O error, and the file or directory on which it occurred.
+#[derive(Debug)]
+pub(crate) struct IoError {
+    pub(crate) path: PathBuf,
+    pub(crate) source: io::Error,
+}
+
+impl IoError {
+    pub(crate) fn kind(&self) -> ErrorKind {
+        self.source.kind()
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        is_full(&self.source)
+    }
+
+    pub(crate) fn is_out_of_files(&self) -> bool {
+        is_out_of_files(&self.source)
+    }
+}
+
+impl From<IoError> for io::Error {
+    fn from(error: IoError) -> Self {
+        error.source
+    }
+}
+
+/// Converts the error for a missing file or directory to `None`.
+pub(crate) fn if_exists<T>(result: Result<T, IoError>) -> Result<Option<T>, IoError> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+fn with_path<T>(path: &Path, operation: impl FnOnce(&Path) -> io::Result<T>) -> Result<T, IoError> {
+    operation(path).map_err(|source| IoError {
+        path: path.to_path_buf(),
+        source,
+    })
+}
