@@ -14,7 +14,7 @@
 //!
 //! - `record.rs`, `segment.rs` and `body.rs` define the encoding.
 //! - `log_state.rs` holds the in-memory state of the log.
-//! - `crash_recovery.rs` scans the segments at startup.
+//! - `crash_recovery/` scans the segments at startup.
 //! - `maintenance.rs` preallocates and deletes segments.
 //! - `snapshot/` stores snapshots, independently of the log.
 //! - `disk.rs` defines the file system, which `real_disk.rs` and `memory_disk/` implement.
