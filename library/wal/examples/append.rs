@@ -23,12 +23,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     let dir = PathBuf::from(arguments.next().ok_or("missing directory argument")?);
     let count: u64 = arguments.next().map_or(Ok(1000), |count| count.parse())?;
     let mut log = Log::open(&dir)?;
-    let mut bare = Bare::open(&dir.join("bare"), count)?;
+    let mut plain = PlainFile::open(&dir.join("bare"), count)?;
     let mut appends = Vec::new();
     let mut writes = Vec::new();
     for index in 1..=count {
         appends.push(timed(|| log.append(index))?);
-        writes.push(timed(|| bare.append())?);
+        writes.push(timed(|| plain.append())?);
     }
     let append = median(appends);
     let write = median(writes);
@@ -80,9 +80,9 @@ impl Log {
     }
 }
 
-struct Bare(std::fs::File);
+struct PlainFile(std::fs::File);
 
-impl Bare {
+impl PlainFile {
     fn open(path: &Path, count: u64) -> Result<Self, Box<dyn Error>> {
         let mut options = OpenOptions::new();
         let mut file = options.write(true).create_new(true).open(path)?;
@@ -99,10 +99,12 @@ impl Bare {
     }
 }
 
-fn timed(act: impl FnOnce() -> Result<(), Box<dyn Error>>) -> Result<Duration, Box<dyn Error>> {
-    let begin = Instant::now();
-    act()?;
-    Ok(begin.elapsed())
+fn timed(
+    operation: impl FnOnce() -> Result<(), Box<dyn Error>>,
+) -> Result<Duration, Box<dyn Error>> {
+    let start = Instant::now();
+    operation()?;
+    Ok(start.elapsed())
 }
 
 fn median(mut times: Vec<Duration>) -> Duration {

@@ -61,10 +61,10 @@ fn encode_write(write: &Write, body: usize, out: &mut BytesMut) -> Vec<Run> {
     Codec::encode(&header, out);
     let mut runs = Vec::new();
     for entry in write.entries.iter() {
-        let begin = out.len();
+        let frame_start = out.len();
         encode_entry(entry, out);
-        let offset = begin - body;
-        let bytes = out.len() - begin;
+        let offset = frame_start - body;
+        let bytes = out.len() - frame_start;
         extend(&mut runs, entry.position.index, offset, bytes);
     }
     runs
@@ -89,15 +89,15 @@ fn extend(runs: &mut Vec<Run>, index: u64, offset: usize, bytes: usize) {
 }
 
 fn encode_entry(entry: &Entry, out: &mut BytesMut) {
-    let begin = out.len();
+    let frame_start = out.len();
     out.put_u64_le(0);
     Codec::encode(entry, out);
-    let length = out.len() - begin - FRAME_BYTES;
+    let length = out.len() - frame_start - FRAME_BYTES;
     // In this version, the payload is the last field.
-    let encoded = &out[begin + FRAME_BYTES..];
+    let encoded = &out[frame_start + FRAME_BYTES..];
     let checksum = checksum_without(encoded, length - entry.payload.len()..length);
-    out[begin..begin + 4].copy_from_slice(&(length as u32).to_le_bytes());
-    out[begin + 4..begin + 8].copy_from_slice(&checksum.to_le_bytes());
+    out[frame_start..frame_start + 4].copy_from_slice(&(length as u32).to_le_bytes());
+    out[frame_start + 4..frame_start + 8].copy_from_slice(&checksum.to_le_bytes());
 }
 
 /// Decodes one framed entry from the front of `input`. Returns `None` if it is incomplete or fails
@@ -119,7 +119,7 @@ pub(crate) fn decode_entry(input: &mut Bytes) -> Option<Entry> {
         _ => entry.payload.as_ptr().addr() - framed.as_ptr().addr(),
     };
     let actual = checksum_without(&framed, start..start + entry.payload.len());
-    (actual == checksum && entry_is_sound(&entry)).then_some(entry)
+    (actual == checksum && has_valid_checksum(&entry)).then_some(entry)
 }
 
 fn checksum_without(encoded: &[u8], payload: Range<usize>) -> u32 {
@@ -128,7 +128,7 @@ fn checksum_without(encoded: &[u8], payload: Range<usize>) -> u32 {
 }
 
 /// Returns whether the payload matches the entry's checksum.
-pub(crate) fn entry_is_sound(entry: &Entry) -> bool {
+pub(crate) fn has_valid_checksum(entry: &Entry) -> bool {
     crc32c::crc32c(&entry.payload) == entry.checksum
 }
 

@@ -111,7 +111,7 @@ impl LogState {
 
     /// Returns whether the write's entries follow the log, once the write's base is set.
     pub(crate) fn can_apply(&self, write: &Write) -> bool {
-        let mut draft = self.draft();
+        let mut draft = self.without_runs();
         if let Some(base) = &write.base {
             draft.set_base(base);
         }
@@ -119,7 +119,7 @@ impl LogState {
     }
 
     /// Returns a copy of the state without entry locations, for validating writes.
-    pub(crate) fn draft(&self) -> Self {
+    pub(crate) fn without_runs(&self) -> Self {
         Self {
             hard_state: self.hard_state,
             base: self.base.clone(),
@@ -153,8 +153,8 @@ impl LogState {
         );
         self.truncate(first);
         for entry in entries {
-            let open = self.terms.last().map(|run| run.term);
-            if open != Some(entry.position.term) {
+            let last_term = self.terms.last().map(|first| first.term);
+            if last_term != Some(entry.position.term) {
                 self.terms.push(entry.position);
             }
             if entry.kind == EntryKind::Membership {
@@ -195,8 +195,8 @@ impl LogState {
         writes: &[&Write],
         active: u64,
     ) -> Option<Write> {
-        let firsts = writes.iter().filter_map(|write| write.entries.first());
-        let first_new = firsts.map(|entry| entry.position.index).min();
+        let first_entries = writes.iter().filter_map(|write| write.entries.first());
+        let first_new = first_entries.map(|entry| entry.position.index).min();
         let bases = writes.iter().filter_map(|write| write.base.as_deref());
         let base = bases
             .filter(|base| base.position.index > self.base.position.index)
@@ -220,7 +220,7 @@ impl LogState {
     }
 
     /// Returns whether two states are equal, ignoring entry locations.
-    pub(crate) fn agrees(&self, other: &Self) -> bool {
+    pub(crate) fn matches(&self, other: &Self) -> bool {
         self.hard_state == other.hard_state
             && self.base == other.base
             && self.terms == other.terms

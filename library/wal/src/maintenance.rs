@@ -20,7 +20,7 @@ pub(crate) const PREPARED_NAME: &str = "prepared.wal.tmp";
 const RECYCLED_MAX: usize = 2;
 /// If a new segment would leave less free space than this, the segment is created with the minimum
 /// size. This keeps some space available for the operations that free disk space.
-const LEFT_BYTES: u64 = 64 << 20;
+const LOW_SPACE_BYTES: u64 = 64 << 20;
 /// A new segment takes at most this fraction of the free space, which the next snapshot needs.
 const FREE_SPACE_DIVISOR: u64 = 16;
 /// The size of new segments doubles each time the log grows by this many segments, up to
@@ -180,7 +180,7 @@ impl Shared {
         self.drop_head(&mut maintenance)?;
         self.release_recycled(&mut maintenance);
         // A full disk is reported by `low_space`.
-        let _full = self.prepare(&mut maintenance, 0, true)?;
+        self.prepare(&mut maintenance, 0, true)?;
         Ok(self.appended())
     }
 
@@ -217,8 +217,8 @@ impl Shared {
             .map_err(|error| self.fail(error))?;
         let dropped = {
             let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
-            let kept = index.segments.split_off(&first);
-            std::mem::replace(&mut index.segments, kept)
+            let retained = index.segments.split_off(&first);
+            std::mem::replace(&mut index.segments, retained)
         };
         for segment in dropped.into_values() {
             self.recycle(maintenance, segment);
@@ -230,14 +230,15 @@ impl Shared {
     /// next startup cleans up.
     fn recycle(&self, maintenance: &mut MaintenanceState, segment: Arc<Segment>) {
         let name = segment_name(segment.number);
-        let full_size = segment.bytes == self.options.segment_bytes();
+        let is_full_size = segment.bytes == self.options.segment_bytes();
         // Do not reuse the file while a reader still holds it, because the reader would see
         // overwritten data.
-        let unread = Arc::try_unwrap(segment).is_ok();
+        let has_no_readers = Arc::try_unwrap(segment).is_ok();
         // When the disk is nearly full, new segments are created smaller than this file and so
         // cannot reuse it. Keeping the file would only take up space that the new segments need.
-        let has_room = !self.low_space.load(Ordering::Relaxed);
-        if unread && full_size && has_room && maintenance.recycled.len() < RECYCLED_MAX {
+        let has_space = !self.low_space.load(Ordering::Relaxed);
+        if has_no_readers && is_full_size && has_space && maintenance.recycled.len() < RECYCLED_MAX
+        {
             let recycled = name.replace(".wal", ".recycled");
             if self.dir().rename(&name, &recycled).is_ok() {
                 maintenance.recycled.push(recycled);
@@ -251,8 +252,11 @@ impl Shared {
     /// created smaller than these files and so cannot reuse them, and the state machine may need
     /// the space.
     fn release_recycled(&self, maintenance: &mut MaintenanceState) {
-        let free_bytes = || self.usable_bytes();
-        if !maintenance.recycled.is_empty() && free_bytes().is_some_and(|free| free < LEFT_BYTES) {
+        let is_low = || {
+            self.usable_bytes()
+                .is_some_and(|free| free < LOW_SPACE_BYTES)
+        };
+        if !maintenance.recycled.is_empty() && is_low() {
             for name in maintenance.recycled.drain(..) {
                 self.discard(&name);
             }
@@ -265,24 +269,24 @@ impl Shared {
         let _ = self.dir().remove_file(name);
     }
 
-    /// Ensures that the next segment exists and has at least `need` bytes. Returns `false` if there
+    /// Ensures that the next segment exists and has at least `required` bytes. Returns `false` if there
     /// is no space for it. If `fill` is set, the segment is zero-filled, which makes later writes
     /// faster.
     pub(crate) fn prepare(
         &self,
         maintenance: &mut MaintenanceState,
-        need: u64,
+        required: u64,
         fill: bool,
     ) -> Result<bool, Error> {
         if maintenance
             .spare
             .as_ref()
-            .is_some_and(|spare| spare.bytes >= need)
+            .is_some_and(|spare| spare.bytes >= required)
         {
             self.low_space.store(false, Ordering::Relaxed);
             return Ok(true);
         }
-        match self.make_spare(maintenance, need, fill) {
+        match self.make_spare(maintenance, required, fill) {
             Ok(spare) => {
                 maintenance.spare = Some(Arc::new(spare));
                 self.low_space.store(false, Ordering::Relaxed);
@@ -299,7 +303,7 @@ impl Shared {
     fn make_spare(
         &self,
         maintenance: &mut MaintenanceState,
-        need: u64,
+        required: u64,
         fill: bool,
     ) -> Result<Segment, PrepareError> {
         let listed = maintenance.manifest.listed();
@@ -307,10 +311,10 @@ impl Shared {
             .spare
             .as_ref()
             .map_or(listed.last + 1, |spare| spare.number);
-        let planned = self.planned_bytes().max(need.next_multiple_of(4096));
+        let planned = self.planned_bytes().max(required.next_multiple_of(4096));
         let (mut file, bytes) = match self.take_recycled(maintenance, planned) {
             Some(file) => (file, planned),
-            None => self.make_file(planned, need, fill)?,
+            None => self.make_file(planned, required, fill)?,
         };
         // The segment's name must be durable and listed in the manifest before anything is written
         // to it.
@@ -340,8 +344,8 @@ impl Shared {
         })
     }
 
-    /// Closes the current spare segment, if any, and replaces its file. Some file systems on Windows
-    /// cannot replace an open file.
+    /// Closes the current spare segment, if any, and replaces its file. Some file systems on
+    /// Windows cannot replace an open file.
     fn rename_to_spare(
         &self,
         maintenance: &mut MaintenanceState,
@@ -371,10 +375,12 @@ impl Shared {
     /// the number of open files, because each segment holds a file descriptor.
     fn planned_bytes(&self) -> u64 {
         let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
-        let usual = self.options.segment_bytes();
+        let configured = self.options.segment_bytes();
         let doublings = (index.segments.len() / SEGMENTS_BEFORE_DOUBLING).min(DOUBLINGS_MAX);
-        let most = (usual << doublings).min(DOUBLED_BYTES_MAX).max(usual);
-        (index.active_bytes * 2).min(most)
+        let max_bytes = (configured << doublings)
+            .min(DOUBLED_BYTES_MAX)
+            .max(configured);
+        (index.active_bytes * 2).min(max_bytes)
     }
 
     fn take_recycled(&self, maintenance: &mut MaintenanceState, planned: u64) -> Option<File> {
@@ -391,21 +397,26 @@ impl Shared {
     }
 
     /// Creates a file of `planned` bytes. If there is not enough disk space, the size is halved
-    /// repeatedly, but never below `need`. If the planned size would leave little free space, the
+    /// repeatedly, but never below `required`. If the planned size would leave little free space, the
     /// minimum size is used instead.
-    fn make_file(&self, planned: u64, need: u64, fill: bool) -> Result<(File, u64), PrepareError> {
-        let least = need
+    fn make_file(
+        &self,
+        planned: u64,
+        required: u64,
+        fill: bool,
+    ) -> Result<(File, u64), PrepareError> {
+        let min_bytes = required
             .next_multiple_of(4096)
             .max(self.options.first_bytes())
             .min(planned);
         let mut bytes = match self.usable_bytes() {
-            Some(free) if free < least && self.options.leaves_room => {
+            Some(free) if free < min_bytes && self.options.leaves_room => {
                 return Err(PrepareError::Full);
             }
-            Some(free) if free < planned + LEFT_BYTES => least,
+            Some(free) if free < planned + LOW_SPACE_BYTES => min_bytes,
             Some(free) => (free / FREE_SPACE_DIVISOR)
                 .next_multiple_of(4096)
-                .clamp(least, planned),
+                .clamp(min_bytes, planned),
             None => planned,
         };
         loop {
@@ -413,10 +424,10 @@ impl Shared {
                 Ok(file) => return Ok((file, bytes)),
                 Err(error) if error.is_full() => {
                     self.discard(PREPARED_NAME);
-                    if bytes == least {
+                    if bytes == min_bytes {
                         return Err(PrepareError::Full);
                     }
-                    bytes = (bytes / 2).max(least);
+                    bytes = (bytes / 2).max(min_bytes);
                 }
                 Err(error) => return Err(PrepareError::of_repeatable(error)),
             }

@@ -113,12 +113,12 @@ impl Manifest {
     /// Durably updates the manifest. After an error, the log must be closed, because it is unknown
     /// which version is on disk.
     pub(crate) fn change(&mut self, listed: SegmentList) -> Result<(), IoError> {
-        let former = self.slot.listed;
+        let previous = self.slot.listed;
         assert!(
-            listed.first >= former.first
-                && listed.last >= former.last
-                && listed.synced >= former.synced,
-            "the manifest moved backwards from {former:?} to {listed:?}"
+            listed.first >= previous.first
+                && listed.last >= previous.last
+                && listed.synced >= previous.synced,
+            "the manifest moved backwards from {previous:?} to {listed:?}"
         );
         self.slot.generation += 1;
         self.slot.listed = listed;

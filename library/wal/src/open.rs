@@ -70,7 +70,7 @@ impl Wal {
 /// dropped or [opened](Self::open).
 pub struct OfflineWal {
     wal: Wal,
-    found: RecoveredLog,
+    recovered: RecoveredLog,
     /// The location of the newest batch in the active segment.
     newest_batch: Range<u64>,
 }
@@ -102,13 +102,13 @@ impl OfflineWal {
     ) -> Result<Self, Error> {
         let data_dir = Dir::new(&*disk, dir);
         let manifest = Manifest::load(data_dir, directory_id)?;
-        let found = recover(data_dir, directory_id, manifest.listed())?;
-        let identity = found.identity;
-        let torn = found.torn.clone();
-        let newest_batch = found.newest_batch.clone();
-        let wal = Wal::new(disk, dir, options, manifest, lock, found);
+        let scan = recover(data_dir, directory_id, manifest.listed())?;
+        let identity = scan.identity;
+        let torn = scan.torn.clone();
+        let newest_batch = scan.newest_batch.clone();
+        let wal = Wal::new(disk, dir, options, manifest, lock, scan);
         Ok(Self {
-            found: RecoveredLog {
+            recovered: RecoveredLog {
                 identity,
                 restored: wal.restored()?,
                 torn,
@@ -120,17 +120,17 @@ impl OfflineWal {
 
     /// Returns the replica's identity.
     pub fn identity(&self) -> Identity {
-        self.found.identity
+        self.recovered.identity
     }
 
     /// Returns the stored state.
     pub fn restored(&self) -> &Restored {
-        &self.found.restored
+        &self.recovered.restored
     }
 
     /// Returns the torn write at the end of the log, if any. The next startup truncates it.
     pub fn torn(&self) -> Option<&Torn> {
-        self.found.torn.as_ref()
+        self.recovered.torn.as_ref()
     }
 
     /// Returns the snapshots, for reading.
@@ -163,9 +163,9 @@ impl OfflineWal {
         state.manifest.write()?;
         state.recycled = remove_leftovers(shared, &state.manifest)?;
         rewrite(&active.file, self.newest_batch)?;
-        store_identity(shared.dir(), &self.found.identity)?;
+        store_identity(shared.dir(), &self.recovered.identity)?;
         drop(state);
-        Ok((self.wal, self.found))
+        Ok((self.wal, self.recovered))
     }
 }
 

@@ -32,7 +32,7 @@ impl Reader {
     pub fn read(&self, first: u64, last: u64, max_bytes: usize) -> Result<Vec<Entry>, Error> {
         let mut entries: Vec<Entry> = Vec::new();
         let mut bytes = 0;
-        for (segment, run) in self.places(first, last, max_bytes)? {
+        for (segment, run) in self.locations(first, last, max_bytes)? {
             let stop = run.last().min(last);
             for entry in read_run(&segment, &run, stop)? {
                 if entry.position.index < first {
@@ -68,7 +68,7 @@ impl Reader {
 
     /// Returns the locations of the requested entries. A segment's file is not recycled while a
     /// reference to the segment exists.
-    fn places(
+    fn locations(
         &self,
         first: u64,
         last: u64,
@@ -83,23 +83,23 @@ impl Reader {
                 base: log.base.position.index,
             });
         }
-        let begin = log.runs.partition_point(|run| run.last() < first);
-        let mut places = Vec::new();
+        let start = log.runs.partition_point(|run| run.last() < first);
+        let mut locations = Vec::new();
         let mut bytes = 0;
-        for run in log.runs.range(begin..) {
+        for run in log.runs.range(start..) {
             if run.first > last || bytes > max_bytes as u64 {
                 break;
             }
             // The first run may include entries before `first`, so its size does not count toward
             // the limit.
-            if !places.is_empty() {
+            if !locations.is_empty() {
                 bytes += run.span.bytes;
             }
             let segment = index.segments.get(&run.span.segment);
             let segment = segment.expect("segment should exist while the log refers to it");
-            places.push((segment.clone(), *run));
+            locations.push((segment.clone(), *run));
         }
-        Ok(places)
+        Ok(locations)
     }
 
     /// Returns the newest entries that fit into `max_bytes`. The last entry is always included,
@@ -108,7 +108,7 @@ impl Reader {
         let (first, last) = {
             let index = self.shared.index.read();
             let index = index.unwrap_or_else(PoisonError::into_inner);
-            (tail_begin(&index.log, max_bytes), index.log.last)
+            (tail_start(&index.log, max_bytes), index.log.last)
         };
         if first > last {
             return Ok(Vec::new());
@@ -127,7 +127,7 @@ impl Reader {
 
 /// Returns a lower bound on the first index of the log's tail. The tail consists of the newest
 /// entries that together fit into `max_bytes`.
-fn tail_begin(log: &LogState, max_bytes: usize) -> u64 {
+fn tail_start(log: &LogState, max_bytes: usize) -> u64 {
     let lowest = log.base.position.index + 1;
     let mut bytes = 0;
     for run in log.runs.iter().rev() {

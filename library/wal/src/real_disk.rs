@@ -225,11 +225,11 @@ mod tests {
         FileExt::try_lock(&file).expect("new file should not be locked");
         // Simulate a child process that is being spawned, which shares the open file with its
         // parent.
-        let of_the_child = file.try_clone().expect("file should be clonable");
+        let inherited = file.try_clone().expect("file should be clonable");
         drop(RealLock { file });
-        let again = RealDisk.lock(&path).map(drop);
-        drop(of_the_child);
+        let relocked = RealDisk.lock(&path).map(drop);
+        drop(inherited);
         fs::remove_file(&path).expect("lock file should exist");
-        again.expect("lock should have been released");
+        relocked.expect("lock should have been released");
     }
 }

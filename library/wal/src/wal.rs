@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use bytes::BytesMut;
 use littleraft_core::{Identity, Restored, Write};
 
-use crate::body::{encode_batch, entry_is_sound};
+use crate::body::{encode_batch, has_valid_checksum};
 use crate::crash_recovery::{ScanResult, check_length};
 use crate::disk::{Disk, DiskLock};
 use crate::error::{Corruption, Error};
@@ -23,7 +23,7 @@ use crate::segment::{ALIGNMENT, BatchHeader, Chain, HEADER_BYTES, Segment, Segme
 /// The size limit of one append, in bytes.
 pub(crate) const APPEND_BYTES_MAX: usize = 1 << 30;
 /// The maximum size of the buffer that is reused between appends, in bytes.
-const BUFFER_BYTES_KEPT: usize = 4 << 20;
+const REUSED_BUFFER_BYTES_MAX: usize = 4 << 20;
 
 /// The size settings of the log, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -62,7 +62,7 @@ impl Options {
 
     /// Returns the number of bytes at the end of the last segment that are reserved for
     /// [`Wal::make_room`].
-    fn kept_bytes(&self) -> u64 {
+    fn reserved_bytes(&self) -> u64 {
         (self.first_bytes() / 4).min(16 << 10)
     }
 }
@@ -108,22 +108,22 @@ impl Wal {
         options: Options,
         manifest: Manifest,
         lock: Box<dyn DiskLock>,
-        found: ScanResult,
+        scan: ScanResult,
     ) -> Self {
         let index = Index {
-            log: found.log,
-            segments: found.segments,
-            active_number: found.active.number,
-            active_bytes: found.active.bytes,
+            log: scan.log,
+            segments: scan.segments,
+            active_number: scan.active.number,
+            active_bytes: scan.active.bytes,
             synced: LogOffset {
-                segment: found.active.number,
-                offset: found.end,
+                segment: scan.active.number,
+                offset: scan.end,
             },
         };
         let manifest_file = manifest.file().clone();
         let maintenance = MaintenanceState {
             manifest,
-            spare: found.spare,
+            spare: scan.spare,
             recycled: Vec::new(),
             lock: Some(lock),
         };
@@ -131,7 +131,7 @@ impl Wal {
             disk,
             dir: dir.to_path_buf(),
             options,
-            directory_id: found.identity.directory_id,
+            directory_id: scan.identity.directory_id,
             index: RwLock::new(index),
             maintenance: Mutex::new(maintenance),
             low_space: AtomicBool::new(false),
@@ -139,23 +139,23 @@ impl Wal {
         };
         Self {
             shared: Arc::new(shared),
-            active: found.active,
-            identity: found.identity,
-            end: found.end,
-            chain: found.chain,
-            must_roll: found.must_roll,
+            active: scan.active,
+            identity: scan.identity,
+            end: scan.end,
+            chain: scan.chain,
+            must_roll: scan.must_roll,
             manifest: manifest_file,
             buffer: BytesMut::new(),
         }
     }
 
-    fn with_log<T>(&self, look: impl FnOnce(&LogState) -> T) -> T {
+    fn with_log<T>(&self, read: impl FnOnce(&LogState) -> T) -> T {
         let index = self.shared.index.read();
-        look(&index.unwrap_or_else(PoisonError::into_inner).log)
+        read(&index.unwrap_or_else(PoisonError::into_inner).log)
     }
 
     pub(crate) fn restored(&self) -> Result<Restored, Error> {
-        let log = self.with_log(LogState::draft);
+        let log = self.with_log(LogState::without_runs);
         Ok(Restored {
             hard_state: log.hard_state,
             base: log.base,
@@ -188,10 +188,10 @@ impl Wal {
             return Ok(self.shared.appended());
         }
         self.check(writes)?;
-        let kept = self.shared.options.kept_bytes();
-        match self.write_batch(writes, kept) {
+        let reserved = self.shared.options.reserved_bytes();
+        match self.write_batch(writes, reserved) {
             Err(Error::NoSpace { .. }) if self.make_room(writes)? => {
-                self.write_batch(writes, kept)?;
+                self.write_batch(writes, reserved)?;
             }
             written => written?,
         }
@@ -212,9 +212,9 @@ impl Wal {
         assert_eq!(new.directory_id, self.shared.directory_id);
         self.shared.check_open()?;
         self.check(writes)?;
-        let former = std::mem::replace(&mut self.identity, *new);
-        self.write_batch(writes, self.shared.options.kept_bytes())
-            .inspect_err(|_| self.identity = former)?;
+        let previous = std::mem::replace(&mut self.identity, *new);
+        self.write_batch(writes, self.shared.options.reserved_bytes())
+            .inspect_err(|_| self.identity = previous)?;
         // Without a checkpoint, corruption of this batch could restore the former identity.
         self.checkpoint()?;
         identity::store(self.shared.dir(), new).map_err(|error| self.shared.fail(error))
@@ -297,11 +297,14 @@ impl Wal {
 
     /// Validates writes before they are stored, so that crash recovery never has to reject them.
     fn check(&self, writes: &[&Write]) -> Result<(), Error> {
-        let mut draft = self.with_log(LogState::draft);
+        let mut draft = self.with_log(LogState::without_runs);
         let mut bytes = 0;
         for write in writes {
-            let bad = write.entries.iter().find(|entry| !entry_is_sound(entry));
-            if let Some(entry) = bad {
+            let invalid = write
+                .entries
+                .iter()
+                .find(|entry| !has_valid_checksum(entry));
+            if let Some(entry) = invalid {
                 return Err(Error::BadEntry {
                     index: entry.position.index,
                 });
@@ -324,16 +327,20 @@ impl Wal {
 
     /// Writes and syncs one batch, and makes its entries readable. If the active segment is full,
     /// the batch is written to the next segment. The batch is rejected if it would leave fewer than
-    /// `kept` bytes free and no next segment is available.
-    fn write_batch(&mut self, writes: &[&Write], kept: u64) -> Result<(), Error> {
+    /// `reserved` bytes free and no next segment is available.
+    fn write_batch(&mut self, writes: &[&Write], reserved: u64) -> Result<(), Error> {
         let mut buffer = std::mem::take(&mut self.buffer);
         let mut runs = encode_batch(&mut buffer, None, writes);
         let needed = self.end + buffer.len().next_multiple_of(ALIGNMENT) as u64;
         let batch = if self.must_roll || needed > self.active.bytes {
-            runs = encode_batch(&mut buffer, Some(self.with_log(LogState::draft)), writes);
-            self.write_next_segment(&mut buffer, kept)?
+            runs = encode_batch(
+                &mut buffer,
+                Some(self.with_log(LogState::without_runs)),
+                writes,
+            );
+            self.write_next_segment(&mut buffer, reserved)?
         } else {
-            if needed + kept > self.active.bytes {
+            if needed + reserved > self.active.bytes {
                 self.next_segment(0)?;
             }
             self.write_to_active_segment(&mut buffer)?
@@ -342,7 +349,7 @@ impl Wal {
             run.locate(self.active.number, batch + HEADER_BYTES as u64);
         }
         self.commit(writes, runs);
-        if buffer.capacity() <= BUFFER_BYTES_KEPT {
+        if buffer.capacity() <= REUSED_BUFFER_BYTES_MAX {
             self.buffer = buffer;
         }
         Ok(())
@@ -360,9 +367,9 @@ impl Wal {
 
     /// Starts the next segment with this batch, and returns the batch's offset. The segment header
     /// and the batch still take one write and one fsync.
-    fn write_next_segment(&mut self, buffer: &mut [u8], kept: u64) -> Result<u64, Error> {
+    fn write_next_segment(&mut self, buffer: &mut [u8], reserved: u64) -> Result<u64, Error> {
         let end = buffer.len().next_multiple_of(ALIGNMENT) as u64;
-        let next = self.next_segment(end + kept)?;
+        let next = self.next_segment(end + reserved)?;
         let header = SegmentHeader {
             directory_id: self.shared.directory_id,
             segment: next.number,
@@ -374,20 +381,21 @@ impl Wal {
         out.copy_from_slice(&header.to_record());
         let chain = BatchHeader::write(batch, self.identity, next.number, self.chain);
         self.write_synced(&next, buffer, 0)?;
-        self.begin(next);
-        (self.end, self.chain) = (end, chain);
+        self.activate(next);
+        self.end = end;
+        self.chain = chain;
         Ok(HEADER_BYTES as u64)
     }
 
-    fn next_segment(&self, need: u64) -> Result<Arc<Segment>, Error> {
+    fn next_segment(&self, min_bytes: u64) -> Result<Arc<Segment>, Error> {
         let mut maintenance = self.shared.maintenance();
         // Skip zero-filling, because it would delay this append. The trade-off is that later
         // appends to this segment are slower.
-        let ready = self.shared.prepare(&mut maintenance, need, false)?;
-        let spare = maintenance.spare.clone().filter(|_| ready);
+        let is_ready = self.shared.prepare(&mut maintenance, min_bytes, false)?;
+        let spare = maintenance.spare.clone().filter(|_| is_ready);
         spare.ok_or_else(|| Error::NoSpace {
             dir: self.shared.dir.clone(),
-            bytes: need,
+            bytes: min_bytes,
         })
     }
 
@@ -402,7 +410,7 @@ impl Wal {
 
     /// Makes `next` the active segment, after its first batch has been synced. `maintenance` then
     /// preallocates a new spare.
-    fn begin(&mut self, next: Arc<Segment>) {
+    fn activate(&mut self, next: Arc<Segment>) {
         self.shared.maintenance().spare = None;
         let index = self.shared.index.write();
         let mut index = index.unwrap_or_else(PoisonError::into_inner);

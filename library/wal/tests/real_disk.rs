@@ -64,9 +64,9 @@ fn log_persists_across_restarts_and_is_locked() {
     };
     wal.set_identity(&joined, &[]).expect("stores");
     wal.append(&[&vote(8)]).expect("appends");
-    wal.maintenance().expect("upkeep");
+    wal.maintenance().expect("maintains");
     let error = open(&dir)
-        .map(|_| ())
+        .map(drop)
         .expect_err("directory should be locked");
     assert!(matches!(error, Error::Locked { .. }), "{error}");
     drop(wal);
@@ -80,7 +80,7 @@ fn error_names_a_file_in_place_of_the_directory() {
     let scratch = Scratch::new();
     fs::write(&scratch.0, "a file").expect("writes");
     let error = open(&scratch.0)
-        .map(|_| ())
+        .map(drop)
         .expect_err("a file should not open as a directory");
     let named = error.to_string().contains(&*scratch.0.to_string_lossy());
     fs::remove_file(&scratch.0).expect("removes");

@@ -264,7 +264,7 @@ impl Scan {
         }
         match opening {
             Some(state) if is_oldest => self.log = state,
-            Some(state) if !self.log.agrees(&state) => {
+            Some(state) if !self.log.matches(&state) => {
                 return Err("the log state does not match the previous segments".into());
             }
             _ => {}

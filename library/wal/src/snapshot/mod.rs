@@ -21,7 +21,7 @@ pub use reader::SnapshotReader;
 
 const LABEL_BYTES_MAX: u64 = 1 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
-const KEPT: usize = 2;
+const RETAINED_COUNT: usize = 2;
 /// The file name suffix of snapshots that are being written.
 const TEMPORARY: &str = ".snapshot.tmp";
 
@@ -59,7 +59,7 @@ pub struct SnapshotStore {
     dir: PathBuf,
     /// The id of the data directory. Each snapshot records it.
     directory_id: u64,
-    temporaries: Arc<AtomicU64>,
+    next_temporary: Arc<AtomicU64>,
 }
 
 littleraft_core::impl_debug!(SnapshotStore { dir });
@@ -113,7 +113,7 @@ impl SnapshotStore {
             disk,
             dir: dir.to_path_buf(),
             directory_id,
-            temporaries: Arc::default(),
+            next_temporary: Arc::default(),
         }
     }
 
@@ -225,7 +225,7 @@ impl SnapshotStore {
     ///
     /// Fails on an I/O error.
     pub fn begin(&self, base: &SnapshotMeta) -> Result<SnapshotWriter, Error> {
-        let number = self.temporaries.fetch_add(1, Ordering::Relaxed);
+        let number = self.next_temporary.fetch_add(1, Ordering::Relaxed);
         let file = self
             .dir()
             .create_file(&format!("{number:016x}{TEMPORARY}"))?;
@@ -248,7 +248,7 @@ impl SnapshotStore {
             },
             file,
             base: label.base,
-            content: buffer.len() as u64,
+            content_offset: buffer.len() as u64,
             written: 0,
             buffer,
             length: 0,
@@ -269,7 +269,7 @@ impl SnapshotStore {
 
     fn remove_old(&self) -> Result<(), Error> {
         let positions = self.list()?;
-        let old_count = positions.len().saturating_sub(KEPT);
+        let old_count = positions.len().saturating_sub(RETAINED_COUNT);
         positions[..old_count]
             .iter()
             .try_for_each(|position| self.remove(*position))?;
@@ -320,7 +320,7 @@ pub struct SnapshotWriter {
     file: File,
     base: SnapshotMeta,
     /// The offset of the content in the file.
-    content: u64,
+    content_offset: u64,
     /// The number of bytes written to the file, excluding those in `buffer`.
     written: u64,
     buffer: BytesMut,
@@ -356,7 +356,7 @@ impl SnapshotWriter {
         self.length += bytes.len() as u64;
         self.buffer.put_slice(bytes);
         if self.buffer.len() >= BUFFER_BYTES || self.unfinished.is_kept {
-            self.write_out()?;
+            self.flush()?;
         }
         Ok(())
     }
@@ -369,26 +369,26 @@ impl SnapshotWriter {
     ///
     /// See [`SnapshotWriter::write`].
     pub fn chunk(&mut self, offset: u64, bytes: &[u8]) -> Result<u64, Error> {
-        let known = self.length.checked_sub(offset);
-        let new = known.and_then(|known| bytes.get(usize::try_from(known).ok()?..));
+        let overlap = self.length.checked_sub(offset);
+        let new = overlap.and_then(|overlap| bytes.get(usize::try_from(overlap).ok()?..));
         if let Some(new) = new {
             self.write(new)?;
         }
         Ok(self.length)
     }
 
-    fn write_out(&mut self) -> Result<(), IoError> {
+    fn flush(&mut self) -> Result<(), IoError> {
         self.file.write_at(&self.buffer, self.written)?;
         self.written += self.buffer.len() as u64;
         self.buffer.clear();
         Ok(())
     }
 
-    fn end(&mut self) -> Result<(), IoError> {
+    fn write_trailer(&mut self) -> Result<(), IoError> {
         let length = self.length;
         let checksum = self.checksum;
         self.buffer.put(Trailer { length, checksum }.to_record());
-        self.write_out()
+        self.flush()
     }
 
     /// Syncs the snapshot, renames it into place, and removes all but the two newest snapshots that
@@ -399,7 +399,7 @@ impl SnapshotWriter {
     ///
     /// Fails on an I/O error, after which the snapshot may or may not exist.
     pub fn finish(mut self) -> Result<SnapshotMeta, Error> {
-        self.end()?;
+        self.write_trailer()?;
         self.file.sync_data()?;
         let dir = self.store.dir();
         dir.rename_open(&mut self.file, &name(self.base.position))?;

@@ -14,14 +14,14 @@ use crate::record::Record;
 /// read that reaches the end fails with [`io::ErrorKind::InvalidData`].
 pub struct SnapshotReader {
     pub(super) file: File,
-    pub(super) base: SnapshotMeta,
-    pub(super) content: u64,
-    pub(super) length: u64,
-    pub(super) checksum: u32,
-    pub(super) offset: u64,
-    /// The checksum of the content up to `summed_to`.
-    pub(super) running_checksum: u32,
-    pub(super) summed_to: u64,
+    base: SnapshotMeta,
+    content_offset: u64,
+    length: u64,
+    checksum: u32,
+    offset: u64,
+    /// The checksum of the first `checksummed_bytes` of the content.
+    running_checksum: u32,
+    checksummed_bytes: u64,
 }
 
 littleraft_core::impl_debug!(SnapshotReader { file, base });
@@ -32,9 +32,10 @@ impl SnapshotReader {
         let end = file.length()?.saturating_sub(Trailer::PADDED_BYTES as u64);
         let trailer = Trailer::from_record(&file.read_vec(end, Trailer::PADDED_BYTES)?)
             .map_err(|error| corrupt(end, format!("invalid snapshot trailer: {error}")))?;
-        let content = end.saturating_sub(trailer.length);
-        let label = Label::from_record(&file.read_vec(0, content.min(LABEL_BYTES_MAX) as usize)?)
-            .map_err(|error| corrupt(0, format!("invalid snapshot header: {error}")))?;
+        let content_offset = end.saturating_sub(trailer.length);
+        let label =
+            Label::from_record(&file.read_vec(0, content_offset.min(LABEL_BYTES_MAX) as usize)?)
+                .map_err(|error| corrupt(0, format!("invalid snapshot header: {error}")))?;
         if label.directory_id != directory_id {
             return Err(Error::ForeignSnapshot {
                 file: file.path().to_path_buf(),
@@ -45,12 +46,12 @@ impl SnapshotReader {
         Ok(Self {
             file,
             base: label.base,
-            content,
+            content_offset,
             length: trailer.length,
             checksum: trailer.checksum,
             offset: 0,
             running_checksum: 0,
-            summed_to: 0,
+            checksummed_bytes: 0,
         })
     }
 
@@ -72,23 +73,25 @@ impl SnapshotReader {
     ///
     /// Fails on an I/O error or a checksum mismatch.
     pub fn chunk(&mut self, offset: u64, max_bytes: usize) -> io::Result<Bytes> {
-        let left = self.length.saturating_sub(offset);
-        let mut bytes = vec![0; (max_bytes as u64).min(left) as usize];
+        let remaining = self.length.saturating_sub(offset);
+        let mut bytes = vec![0; (max_bytes as u64).min(remaining) as usize];
         if offset == 0 {
             self.rewind();
         }
         if offset == self.offset {
             self.read_exact(&mut bytes)?;
         } else {
-            let place = self.content.saturating_add(offset);
-            let filled = self.file.read_at(&mut bytes, place)?;
+            let file_offset = self.content_offset.saturating_add(offset);
+            let filled = self.file.read_at(&mut bytes, file_offset)?;
             bytes.truncate(filled);
         }
         Ok(Bytes::from(bytes))
     }
 
     fn rewind(&mut self) {
-        (self.offset, self.running_checksum, self.summed_to) = (0, 0, 0);
+        self.offset = 0;
+        self.running_checksum = 0;
+        self.checksummed_bytes = 0;
     }
 
     /// Verifies the whole content, and rewinds to its start.
@@ -100,7 +103,9 @@ impl SnapshotReader {
                 Ok(_) => {}
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                     let path = self.file.path();
-                    return Err(Corruption::new(path, self.content, "checksum mismatch").into());
+                    return Err(
+                        Corruption::new(path, self.content_offset, "checksum mismatch").into(),
+                    );
                 }
                 Err(source) => {
                     let path = self.file.path().to_path_buf();
@@ -115,17 +120,20 @@ impl SnapshotReader {
 
 impl Read for SnapshotReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let left = self.length.saturating_sub(self.offset);
-        let wanted = (buffer.len() as u64).min(left) as usize;
+        let remaining = self.length.saturating_sub(self.offset);
+        let wanted = (buffer.len() as u64).min(remaining) as usize;
         let buffer = &mut buffer[..wanted];
-        let count = self.file.read_at(buffer, self.content + self.offset)?;
-        if self.summed_to == self.offset {
+        let count = self
+            .file
+            .read_at(buffer, self.content_offset + self.offset)?;
+        if self.checksummed_bytes == self.offset {
             self.running_checksum = crc32c::crc32c_append(self.running_checksum, &buffer[..count]);
-            self.summed_to += count as u64;
+            self.checksummed_bytes += count as u64;
         }
         self.offset += count as u64;
-        let is_wrong = self.summed_to == self.length && self.running_checksum != self.checksum;
-        if is_wrong || count < wanted {
+        let is_corrupt =
+            self.checksummed_bytes == self.length && self.running_checksum != self.checksum;
+        if is_corrupt || count < wanted {
             let what = format!("snapshot {} is corrupt", self.file.path().display());
             return Err(io::Error::new(io::ErrorKind::InvalidData, what));
         }
@@ -136,22 +144,22 @@ impl Read for SnapshotReader {
 /// Seeking anywhere except to the start disables verification.
 impl Seek for SnapshotReader {
     fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
-        let at = match to {
-            SeekFrom::Start(at) => Some(at),
-            SeekFrom::End(by) => self.length.checked_add_signed(by),
-            SeekFrom::Current(by) => self.offset.checked_add_signed(by),
+        let offset = match to {
+            SeekFrom::Start(offset) => Some(offset),
+            SeekFrom::End(delta) => self.length.checked_add_signed(delta),
+            SeekFrom::Current(delta) => self.offset.checked_add_signed(delta),
         };
-        let at = at.filter(|at| *at <= self.length);
-        let at = at.ok_or_else(|| {
+        let offset = offset.filter(|offset| *offset <= self.length);
+        let offset = offset.ok_or_else(|| {
             io::Error::new(
                 io::ErrorKind::InvalidInput,
                 "seek position is outside the snapshot",
             )
         })?;
-        match at {
+        match offset {
             0 => self.rewind(),
-            _ => self.offset = at,
+            _ => self.offset = offset,
         }
-        Ok(at)
+        Ok(offset)
     }
 }

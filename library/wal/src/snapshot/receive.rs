@@ -39,14 +39,14 @@ impl SnapshotStore {
         }
         let file = self.dir().create_file(&part)?;
         let mut writer = self.writer(base, file);
-        writer.write_out()?;
+        writer.flush()?;
         writer.keep_unfinished();
         Ok(writer)
     }
 
-    pub(super) fn remove_parts(&self, which: impl Fn(&str) -> bool) -> Result<(), IoError> {
+    pub(super) fn remove_parts(&self, should_remove: impl Fn(&str) -> bool) -> Result<(), IoError> {
         for name in self.dir().list()? {
-            if is_part(&name) && which(&name) {
+            if is_part(&name) && should_remove(&name) {
                 self.dir().remove_file(&name)?;
             }
         }
@@ -73,7 +73,7 @@ impl SnapshotWriter {
         if filled < header.len() || header != self.buffer {
             return Ok(false);
         }
-        self.written = self.content;
+        self.written = self.content_offset;
         let mut bytes = vec![0; BUFFER_BYTES];
         loop {
             let count = self.file.read_at(&mut bytes, self.written)?;
@@ -83,7 +83,7 @@ impl SnapshotWriter {
             self.checksum = crc32c::crc32c_append(self.checksum, &bytes[..count]);
             self.written += count as u64;
         }
-        self.length = self.written - self.content;
+        self.length = self.written - self.content_offset;
         self.buffer.clear();
         Ok(true)
     }

@@ -70,7 +70,7 @@ fn log_survives_many_segments_and_restarts() {
             };
             wal.append(&[&write]).expect("appends");
             writes.push(write);
-            wal.maintenance().expect("upkeep");
+            wal.maintenance().expect("maintains");
         }
         let expected = model(&writes);
         let first = expected.base.position.index + 1;
@@ -98,7 +98,7 @@ fn base_at_index_zero_survives_restarts_and_new_segments() {
         if count % 2 == 0 {
             wal.checkpoint().expect("checkpoints");
         }
-        wal.maintenance().expect("upkeep");
+        wal.maintenance().expect("maintains");
         let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens");
         assert_eq!(recovered.restored, model(&writes[..count]));
         assert_eq!(recovered.restored.base.position, LogId::default());
@@ -107,6 +107,6 @@ fn base_at_index_zero_survives_restarts_and_new_segments() {
     let first = Path::new(DIR).join("0000000000000001.wal");
     assert!(
         !disk.paths().contains(&first),
-        "it should have been dropped"
+        "the first segment should have been dropped"
     );
 }

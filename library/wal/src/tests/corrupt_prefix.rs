@@ -63,7 +63,7 @@ fn vote_and_later_entries_are_never_lost() {
     for path in intact
         .paths()
         .iter()
-        .filter(|it| it.extension().is_some_and(|it| it == "wal"))
+        .filter(|path| path.extension() == Some("wal".as_ref()))
     {
         for offset in (0..intact.bytes(path).len()).step_by(3) {
             let disk = intact.after_kill();

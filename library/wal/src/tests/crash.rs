@@ -6,7 +6,7 @@ use std::{io, thread};
 
 use littleraft_core::{Restored, Write};
 
-use super::disk::TestDisk;
+use super::disk::{Op, TestDisk};
 use super::harness::*;
 use crate::segment::ALIGNMENT;
 use crate::{Error, Wal};
@@ -58,10 +58,11 @@ fn check_survives(disk: &Arc<TestDisk>, acknowledged: usize, writes: &[Write], a
         open(disk).unwrap_or_else(|error| panic!("crash at {at}, {acknowledged} writes: {error}"));
     let found = recovered.restored;
     let with_next = (acknowledged + 1).min(writes.len());
-    let held = (acknowledged..=with_next).find(|count| found == model(&writes[..*count]));
-    let held = held.unwrap_or_else(|| panic!("crash at {at}, {acknowledged} writes: {found:?}"));
+    let survived = (acknowledged..=with_next).find(|count| found == model(&writes[..*count]));
+    let survived =
+        survived.unwrap_or_else(|| panic!("crash at {at}, {acknowledged} writes: {found:?}"));
     // The recovered writes must now be durable, and new writes must succeed.
-    let mut all = writes[..held].to_vec();
+    let mut all = writes[..survived].to_vec();
     let next = write(found.last + 1, 2, 9);
     wal.append(&[&next]).expect("appends");
     all.push(next);
@@ -73,9 +74,9 @@ fn check_survives(disk: &Arc<TestDisk>, acknowledged: usize, writes: &[Write], a
 #[test]
 fn power_loss_at_every_byte_keeps_acknowledged_writes() {
     let writes = history();
-    let whole = Arc::new(TestDisk::default());
-    assert_eq!(append_all(&whole, &writes), writes.len());
-    let total = whole.written();
+    let fault_free = Arc::new(TestDisk::default());
+    assert_eq!(append_all(&fault_free, &writes), writes.len());
+    let total = fault_free.written();
     assert!(total > 8000, "the history is too short: {total}");
     let cut_at = |at| {
         let disk = Arc::new(TestDisk::default());
@@ -96,9 +97,9 @@ fn power_loss_at_every_byte_keeps_acknowledged_writes() {
 #[test]
 fn torn_unsynced_writes_keep_acknowledged_writes() {
     let writes = history();
-    let whole = Arc::new(TestDisk::default());
-    append_all(&whole, &writes);
-    let total = whole.take_ops().len();
+    let fault_free = Arc::new(TestDisk::default());
+    append_all(&fault_free, &writes);
+    let total = fault_free.take_ops().len();
     for at in 0..total {
         let disk = Arc::new(TestDisk::default());
         disk.fail_op(at, io::ErrorKind::Other);
@@ -112,9 +113,9 @@ fn torn_unsynced_writes_keep_acknowledged_writes() {
 #[test]
 fn failure_of_any_operation_keeps_acknowledged_writes() {
     let writes = history();
-    let whole = Arc::new(TestDisk::default());
-    append_all(&whole, &writes);
-    let total = whole.take_ops().len();
+    let fault_free = Arc::new(TestDisk::default());
+    append_all(&fault_free, &writes);
+    let total = fault_free.take_ops().len();
     for kind in [io::ErrorKind::Other, io::ErrorKind::StorageFull] {
         for at in 0..total {
             let disk = Arc::new(TestDisk::default());
@@ -132,7 +133,7 @@ pub(super) fn files(disk: &TestDisk) -> Vec<PathBuf> {
 
 /// Corrupts `length` bytes at each multiple of `length` in every file, one location at a time.
 /// Returns how often opening the log failed.
-fn rot(
+fn corrupt_each_location(
     disk: &Arc<TestDisk>,
     (length, corruption): (usize, fn(&mut u8)),
     expected: &Restored,
@@ -140,13 +141,13 @@ fn rot(
 ) -> usize {
     let mut rejected = 0;
     for path in files(disk) {
-        let sound = disk.bytes(&path);
-        for at in (0..sound.len()).step_by(length) {
-            let mut rotten = sound.clone();
-            let end = (at + length).min(sound.len());
-            rotten[at..end].iter_mut().for_each(corruption);
+        let intact = disk.bytes(&path);
+        for at in (0..intact.len()).step_by(length) {
+            let mut corrupt = intact.clone();
+            let end = (at + length).min(intact.len());
+            corrupt[at..end].iter_mut().for_each(corruption);
             let image = disk.after_kill();
-            image.set_bytes(&path, rotten);
+            image.set_bytes(&path, corrupt);
             match open(&image) {
                 Ok((_, recovered)) => {
                     let found = recovered.restored;
@@ -164,12 +165,12 @@ fn rot(
     rejected
 }
 
-pub(super) fn finished(writes: &[Write]) -> (Arc<TestDisk>, Wal) {
+pub(super) fn log_with(writes: &[Write]) -> (Arc<TestDisk>, Wal) {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
     for write in writes {
         wal.append(&[write]).expect("appends");
-        wal.maintenance().expect("upkeep");
+        wal.maintenance().expect("maintains");
     }
     (disk, wal)
 }
@@ -179,10 +180,10 @@ const BYTE: (usize, fn(&mut u8)) = (1, |byte| *byte ^= 0x55);
 #[test]
 fn byte_corruption_is_detected_or_harmless_after_checkpoint() {
     let writes = history();
-    let (disk, wal) = finished(&writes);
+    let (disk, wal) = log_with(&writes);
     wal.checkpoint().expect("checkpoints");
     drop(wal);
-    let rejected = rot(&disk.after_power_cut(), BYTE, &model(&writes), None);
+    let rejected = corrupt_each_location(&disk.after_power_cut(), BYTE, &model(&writes), None);
     assert!(rejected > 400, "only {rejected} corruptions were detected");
 }
 
@@ -193,11 +194,12 @@ fn sector_loss_is_detected_or_harmless_after_checkpoint() {
     for corruption in [garbage, |byte| *byte = 0] {
         for count in 1..=history().len() {
             let writes = &history()[..count];
-            let (disk, wal) = finished(writes);
+            let (disk, wal) = log_with(writes);
             wal.checkpoint().expect("checkpoints");
             drop(wal);
             let sector = (SECTOR_BYTES, corruption);
-            let rejected = rot(&disk.after_power_cut(), sector, &model(writes), None);
+            let rejected =
+                corrupt_each_location(&disk.after_power_cut(), sector, &model(writes), None);
             assert!(rejected > 1, "only {rejected} corruptions were detected");
         }
     }
@@ -207,7 +209,7 @@ fn sector_loss_is_detected_or_harmless_after_checkpoint() {
 #[test]
 fn sector_loss_before_torn_tail_is_detected_or_harmless() {
     let writes = [write(1, 3, 1), write(4, 3, 1)];
-    let (disk, mut wal) = finished(&writes);
+    let (disk, mut wal) = log_with(&writes);
     disk.cut_power_after(100);
     wal.append(&[&write(7, 3, 1)])
         .expect_err("power loss should fail the append");
@@ -218,26 +220,26 @@ fn sector_loss_before_torn_tail_is_detected_or_harmless() {
     wal.checkpoint().expect("checkpoints");
     drop(wal);
     let sector: (usize, fn(&mut u8)) = (SECTOR_BYTES, |byte| *byte = 0);
-    rot(&disk.after_power_cut(), sector, &model(&writes), None);
+    corrupt_each_location(&disk.after_power_cut(), sector, &model(&writes), None);
 }
 
 #[test]
 fn corruption_before_checkpoint_loses_at_most_the_last_append() {
     let writes = history();
-    let (disk, wal) = finished(&writes);
+    let (disk, wal) = log_with(&writes);
     drop(wal);
-    let window = model(&writes[..writes.len() - 1]);
-    rot(
+    let without_last = model(&writes[..writes.len() - 1]);
+    corrupt_each_location(
         &disk.after_power_cut(),
         BYTE,
         &model(&writes),
-        Some(&window),
+        Some(&without_last),
     );
 }
 
 #[test]
 fn missing_file_is_reported_as_corruption() {
-    let (disk, wal) = finished(&history());
+    let (disk, wal) = log_with(&history());
     wal.checkpoint().expect("checkpoints");
     drop(wal);
     for path in files(&disk) {
@@ -247,7 +249,7 @@ fn missing_file_is_reported_as_corruption() {
         let image = disk.after_kill();
         image.lose_file(&path);
         let error = open(&image)
-            .map(|_| ())
+            .map(drop)
             .expect_err("missing file should be detected");
         assert!(matches!(error, Error::Corrupt(_)), "{error}");
         assert!(error.to_string().contains("missing"), "{error}");
@@ -257,7 +259,7 @@ fn missing_file_is_reported_as_corruption() {
 #[test]
 fn torn_tail_is_reported_and_never_overwritten() {
     let writes = [write(1, 3, 1)];
-    let (disk, mut wal) = finished(&writes);
+    let (disk, mut wal) = log_with(&writes);
     disk.cut_power_after(100);
     wal.append(&[&write(4, 3, 1)])
         .expect_err("power loss should fail the append");
@@ -273,8 +275,9 @@ fn torn_tail_is_reported_and_never_overwritten() {
     assert_eq!(recovered.restored, model(&writes));
     disk.take_ops();
     wal.append(&[&write(4, 1, 2)]).expect("appends");
-    let in_next = |op: &super::disk::Op| matches!(op, super::disk::Op::Write(path, 0, _) if path.ends_with("0000000000000002.wal"));
-    assert!(disk.take_ops().iter().any(in_next));
+    let second = PathBuf::from(DIR).join("0000000000000002.wal");
+    let starts_second = |op: &Op| matches!(op, Op::Write(path, 0, _) if *path == second);
+    assert!(disk.take_ops().iter().any(starts_second));
     drop(wal);
     let (_wal, recovered) = open(&disk.after_power_cut()).expect("log should reopen");
     assert_eq!(recovered.torn, None);
@@ -290,13 +293,13 @@ fn stale_batches_in_a_recycled_file_are_not_a_torn_write() {
         assert_eq!(recovered.torn, None, "before entry {index}");
         let writes = [&write(index, 1, 1), &write_with_base(index, 1)];
         wal.append(&writes).expect("appends");
-        wal.maintenance().expect("upkeep");
+        wal.maintenance().expect("maintains");
     }
 }
 
 #[test]
 fn manifest_missing_a_used_segment_is_corruption() {
-    let (disk, mut wal) = finished(&history()[..1]);
+    let (disk, mut wal) = log_with(&history()[..1]);
     let mut next = 4;
     let second = PathBuf::from(DIR).join("0000000000000002.wal");
     while disk.bytes(&second)[0] == 0 {
@@ -309,7 +312,7 @@ fn manifest_missing_a_used_segment_is_corruption() {
     bytes[4096..].fill(0);
     disk.set_bytes(&path, bytes);
     let error = open(&disk)
-        .map(|_| ())
+        .map(drop)
         .expect_err("manifest should be rejected");
     let text = error.to_string();
     assert!(text.contains("manifest is corrupt"), "{text}");
@@ -320,9 +323,9 @@ fn manifest_missing_a_used_segment_is_corruption() {
 /// batches from both copies must fail validation.
 #[test]
 fn batch_from_a_diverged_copy_does_not_continue_the_chain() {
-    let (disk, wal) = finished(&[write(1, 1, 1)]);
+    let (disk, wal) = log_with(&[write(1, 1, 1)]);
     drop(wal);
-    let live = |writes: &[Write]| {
+    let diverge = |writes: &[Write]| {
         let disk = disk.after_kill();
         let (mut wal, _) = open(&disk).expect("opens");
         for write in writes {
@@ -332,17 +335,17 @@ fn batch_from_a_diverged_copy_does_not_continue_the_chain() {
         disk
     };
     let path = PathBuf::from(DIR).join("0000000000000001.wal");
-    let one = live(&[write(2, 1, 1)]);
-    let other = live(&[write(2, 1, 2), write(3, 1, 2)]);
-    let mut pieced = one.bytes(&path);
-    let end = pieced
+    let one = diverge(&[write(2, 1, 1)]);
+    let other = diverge(&[write(2, 1, 2), write(3, 1, 2)]);
+    let mut spliced = one.bytes(&path);
+    let end = spliced
         .iter()
         .rposition(|byte| *byte != 0)
         .expect("segment should contain data")
         + 1;
     let end = end.next_multiple_of(ALIGNMENT);
-    pieced[end..].copy_from_slice(&other.bytes(&path)[end..]);
-    one.set_bytes(&path, pieced);
+    spliced[end..].copy_from_slice(&other.bytes(&path)[end..]);
+    one.set_bytes(&path, spliced);
     let (_wal, recovered) = open(&one).expect("foreign batch should count as a torn write");
     assert!(recovered.torn.is_some());
     assert_eq!(recovered.restored, model(&[write(1, 1, 1), write(2, 1, 1)]));

@@ -33,7 +33,7 @@ struct Content {
 }
 
 impl Content {
-    fn of(bytes: Vec<u8>) -> Self {
+    fn durable(bytes: Vec<u8>) -> Self {
         Self {
             live: bytes.clone(),
             durable: bytes,
@@ -48,19 +48,19 @@ impl Content {
         self.lost_pages.retain(|page| !pages.contains(page));
     }
 
-    fn flush(&mut self) {
+    fn sync(&mut self) {
         let before = std::mem::replace(&mut self.durable, self.live.clone());
         for page in &self.lost_pages {
             let begin = page * PAGE_BYTES;
-            let stays = self.durable.iter_mut().skip(begin).take(PAGE_BYTES);
-            let held = before.iter().skip(begin).chain(std::iter::repeat(&0));
-            stays.zip(held).for_each(|(byte, held)| *byte = *held);
+            let lost = self.durable.iter_mut().skip(begin).take(PAGE_BYTES);
+            let old = before.iter().skip(begin).chain(std::iter::repeat(&0));
+            lost.zip(old).for_each(|(byte, old)| *byte = *old);
         }
     }
 
     /// Simulates a failed fsync on Linux ("fsyncgate"): the unsynced bytes remain readable, but
     /// never reach the disk.
-    fn fail_to_flush(&mut self) {
+    fn fail_sync(&mut self) {
         let differs = |page: &usize| {
             let page = |bytes: &[u8]| {
                 let bytes = bytes.iter().skip(page * PAGE_BYTES).take(PAGE_BYTES);
@@ -86,14 +86,14 @@ struct State {
     /// The number of the operation that fails, and its error.
     fault: Option<(usize, io::ErrorKind)>,
     /// The disk's capacity in bytes.
-    room: Option<u64>,
-    /// The free space that the disk reports, regardless of `room`.
+    capacity: Option<u64>,
+    /// The free space that the disk reports, regardless of `capacity`.
     free_bytes: Option<u64>,
     /// The number of files that may still be opened.
-    openings: Option<usize>,
+    descriptors: Option<usize>,
     /// A file whose reads fail.
     unreadable: Option<PathBuf>,
-    dead: bool,
+    has_lost_power: bool,
 }
 
 /// A simulated disk. [`TestDisk::after_power_cut`] loses everything that was not synced.
@@ -123,21 +123,21 @@ impl TestDisk {
 
     /// Returns the disk after a power loss, with only synced data and synced directory entries.
     pub(super) fn after_power_cut(&self) -> Arc<Self> {
-        self.copied(|state| &state.durable, |content| content.durable.clone())
+        self.copy_with(|state| &state.durable, |content| content.durable.clone())
     }
 
     /// Returns the state of the disk after the process is killed. This is equivalent to a power
     /// loss after all data has been written back.
     pub(super) fn after_kill(&self) -> Arc<Self> {
-        self.copied(|state| &state.live, |content| content.live.clone())
+        self.copy_with(|state| &state.live, |content| content.live.clone())
     }
 
     /// Returns the disk after a power loss that persisted an arbitrary subset of the unsynced data.
     pub(super) fn after_tear(&self, seed: u64) -> Arc<Self> {
-        self.copied(|state| &state.durable, |content| torn(content, seed))
+        self.copy_with(|state| &state.durable, |content| torn(content, seed))
     }
 
-    fn copied(
+    fn copy_with(
         &self,
         names: impl Fn(&State) -> &BTreeMap<PathBuf, usize>,
         bytes: impl Fn(&Content) -> Vec<u8>,
@@ -145,9 +145,9 @@ impl TestDisk {
         let old = self.state();
         let mut new = State::default();
         for (path, id) in names(&old) {
-            let held = bytes(&old.contents[*id]);
+            let data = bytes(&old.contents[*id]);
             new.live.insert(path.clone(), new.contents.len());
-            new.contents.push(Content::of(held));
+            new.contents.push(Content::durable(data));
         }
         new.durable = new.live.clone();
         Arc::new(Self(Arc::new(Mutex::new(new))))
@@ -171,13 +171,13 @@ impl TestDisk {
         self.state().free_bytes = Some(bytes);
     }
 
-    pub(super) fn set_room(&self, bytes: Option<u64>) {
-        self.state().room = bytes;
+    pub(super) fn set_capacity(&self, bytes: Option<u64>) {
+        self.state().capacity = bytes;
     }
 
     /// Sets how many more files this process may open.
-    pub(super) fn set_openings(&self, count: Option<usize>) {
-        self.state().openings = count;
+    pub(super) fn set_descriptors(&self, count: Option<usize>) {
+        self.state().descriptors = count;
     }
 
     fn file(&self, id: usize, path: &Path) -> Arc<dyn DiskFile> {
@@ -189,9 +189,7 @@ impl TestDisk {
     }
 
     pub(super) fn used(&self) -> u64 {
-        let state = self.state();
-        let lengths = state.live.values().map(|id| state.contents[*id].live.len());
-        lengths.sum::<usize>() as u64
+        self.state().used()
     }
 
     pub(super) fn written(&self) -> u64 {
@@ -215,7 +213,7 @@ impl TestDisk {
     pub(super) fn set_bytes(&self, path: &Path, bytes: Vec<u8>) {
         let mut state = self.state();
         let id = state.live[path];
-        state.contents[id] = Content::of(bytes);
+        state.contents[id] = Content::durable(bytes);
     }
 
     pub(super) fn lose_file(&self, path: &Path) {
@@ -231,8 +229,8 @@ fn torn(content: &Content, seed: u64) -> Vec<u8> {
     bytes.resize(content.live.len(), 0);
     for (number, part) in content.live.chunks(PART).enumerate() {
         let mixed = (seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ number as u64;
-        let kept = mixed.wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 63 == 1;
-        if kept {
+        let is_persisted = mixed.wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 63 == 1;
+        if is_persisted {
             let begin = number * PART;
             bytes[begin..begin + part.len()].copy_from_slice(part);
         }
@@ -242,7 +240,7 @@ fn torn(content: &Content, seed: u64) -> Vec<u8> {
 
 impl State {
     fn begin(&mut self, op: Op) -> io::Result<()> {
-        if self.dead {
+        if self.has_lost_power {
             return Err(io::Error::other("simulated power loss"));
         }
         let number = self.ops.len();
@@ -253,13 +251,13 @@ impl State {
         }
     }
 
-    fn take_opening(&mut self) -> io::Result<()> {
-        match &mut self.openings {
+    fn take_descriptor(&mut self) -> io::Result<()> {
+        match &mut self.descriptors {
             Some(0) => Err(io::Error::from_raw_os_error(
                 crate::platform::OUT_OF_FILES[0],
             )),
-            Some(left) => {
-                *left -= 1;
+            Some(remaining) => {
+                *remaining -= 1;
                 Ok(())
             }
             None => Ok(()),
@@ -272,8 +270,12 @@ impl State {
     }
 
     fn grow(&mut self, id: usize, length: usize) -> io::Result<()> {
-        let more = length.saturating_sub(self.contents[id].live.len()) as u64;
-        if more > 0 && self.room.is_some_and(|room| self.used() + more > room) {
+        let growth = length.saturating_sub(self.contents[id].live.len()) as u64;
+        if growth > 0
+            && self
+                .capacity
+                .is_some_and(|capacity| self.used() + growth > capacity)
+        {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let live = &mut self.contents[id].live;
@@ -287,14 +289,14 @@ impl Disk for TestDisk {
         let mut state = self.state();
         let id = state.live.get(path).copied();
         let id = id.ok_or(io::ErrorKind::NotFound)?;
-        state.take_opening()?;
+        state.take_descriptor()?;
         Ok(self.file(id, path))
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.state();
         state.begin(Op::Create(path.to_path_buf()))?;
-        state.take_opening()?;
+        state.take_descriptor()?;
         let id = match state.live.get(path).copied() {
             Some(id) => id,
             None => {
@@ -322,7 +324,7 @@ impl Disk for TestDisk {
         let mut state = self.state();
         state.begin(Op::Remove(path.to_path_buf()))?;
         let removed = state.live.remove(path);
-        removed.map(|_| ()).ok_or(io::ErrorKind::NotFound.into())
+        removed.map(drop).ok_or(io::ErrorKind::NotFound.into())
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
@@ -339,14 +341,18 @@ impl Disk for TestDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state();
         state.begin(Op::SyncDir)?;
-        state.take_opening()?;
-        let here = |path: &PathBuf| path.parent() == Some(dir);
-        let names: Vec<_> = state.live.iter().filter(|(path, _)| here(path)).collect();
+        state.take_descriptor()?;
+        let is_in_dir = |path: &PathBuf| path.parent() == Some(dir);
+        let names: Vec<_> = state
+            .live
+            .iter()
+            .filter(|(path, _)| is_in_dir(path))
+            .collect();
         let names: Vec<_> = names
             .into_iter()
             .map(|(path, id)| (path.clone(), *id))
             .collect();
-        state.durable.retain(|path, _| !here(path));
+        state.durable.retain(|path, _| !is_in_dir(path));
         state.durable.extend(names);
         Ok(())
     }
@@ -371,16 +377,18 @@ impl DiskFile for TestFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.disk.state();
         state.begin(Op::Write(self.path.clone(), offset, bytes.len()))?;
-        let left = state
+        let remaining = state
             .cut_at
             .map_or(u64::MAX, |cut_at| cut_at - state.written);
-        let count = bytes.len().min(usize::try_from(left).unwrap_or(usize::MAX));
+        let count = bytes
+            .len()
+            .min(usize::try_from(remaining).unwrap_or(usize::MAX));
         let offset = offset as usize;
         state.grow(self.id, offset + count)?;
         state.contents[self.id].write(&bytes[..count], offset);
         state.written += count as u64;
-        state.dead = count < bytes.len();
-        if state.dead {
+        state.has_lost_power = count < bytes.len();
+        if state.has_lost_power {
             return Err(io::Error::other("simulated power loss"));
         }
         Ok(())
@@ -403,8 +411,8 @@ impl DiskFile for TestFile {
         let result = state.begin(Op::Sync(self.path.clone()));
         let content = &mut state.contents[self.id];
         match &result {
-            Ok(()) => content.flush(),
-            Err(_) => content.fail_to_flush(),
+            Ok(()) => content.sync(),
+            Err(_) => content.fail_sync(),
         }
         result
     }

@@ -18,16 +18,16 @@ fn append_is_one_write_and_one_sync_even_in_a_new_segment() {
     let (mut wal, _) = open(&disk).expect("opens");
     let mut started = 0;
     for index in 1..60 {
-        wal.maintenance().expect("upkeep");
+        wal.maintenance().expect("maintains");
         disk.take_ops();
         let one = write(2 * index - 1, 1, 1);
         let two = write(2 * index, 1, 1);
         wal.append(&[&one, &two]).expect("appends");
         let ops = disk.take_ops();
-        let [Op::Write(written, offset, _), Op::Sync(flushed)] = &ops[..] else {
+        let [Op::Write(written, offset, _), Op::Sync(synced)] = &ops[..] else {
             panic!("append {index} did {ops:?}");
         };
-        assert_eq!(written, flushed);
+        assert_eq!(written, synced);
         started += usize::from(*offset == 0);
     }
     assert!(started > 5, "only {started} segments were started");
@@ -35,14 +35,14 @@ fn append_is_one_write_and_one_sync_even_in_a_new_segment() {
 
 #[test]
 fn failed_write_or_fsync_closes_the_log() {
-    for (at, doing) in ["write", "flush"].iter().enumerate() {
+    for (at, operation) in ["write", "fsync"].iter().enumerate() {
         let disk = Arc::new(TestDisk::default());
         let (mut wal, _) = open(&disk).expect("opens");
         wal.append(&[&write(1, 1, 1)]).expect("appends");
         disk.take_ops();
         disk.fail_op(at, io::ErrorKind::Other);
         let next = write(2, 1, 1);
-        let error = wal.append(&[&next]).expect_err(doing);
+        let error = wal.append(&[&next]).expect_err(operation);
         assert!(matches!(error, Error::Failed { .. }), "{error}");
         assert!(error.to_string().contains("must stop"), "{error}");
         disk.take_ops();
@@ -55,7 +55,7 @@ fn failed_write_or_fsync_closes_the_log() {
         assert_eq!(
             disk.take_ops(),
             [],
-            "there should be no I/O after the failed {doing}"
+            "there should be no I/O after the failed {operation}"
         );
     }
 }
@@ -104,13 +104,13 @@ fn startup_syncs_data_left_by_any_failed_operation() {
         disk.fail_op(usize::MAX / 2, io::ErrorKind::Other);
         let (mut wal, recovered) = open(&disk).unwrap_or_else(|error| panic!("{failing}: {error}"));
         let ops = disk.take_ops();
-        let first = |wanted: &dyn Fn(&Op) -> bool| ops.iter().position(wanted);
+        let first = |predicate: &dyn Fn(&Op) -> bool| ops.iter().position(predicate);
         let is_segment = |path: &Path| path.extension().is_some_and(|extension| extension == "wal");
         let removed = first(&|op| matches!(op, Op::Remove(path) if is_segment(path)));
-        let flushed = first(&|op| matches!(op, Op::Sync(path) if path.ends_with("manifest")));
+        let synced = first(&|op| matches!(op, Op::Sync(path) if path.ends_with("manifest")));
         removals += usize::from(removed.is_some());
         assert!(
-            removed.is_none_or(|removed| flushed.is_some_and(|flushed| flushed < removed)),
+            removed.is_none_or(|removed| synced.is_some_and(|synced| synced < removed)),
             "{failing}: after a power loss, the manifest would list deleted segments"
         );
         let last = recovered.restored.last;
@@ -144,13 +144,13 @@ fn long_retained_log_uses_few_files() {
             ..write(index, 0, 1)
         };
         wal.append(&[&write]).expect("appends");
-        wal.maintenance().expect("upkeep");
+        wal.maintenance().expect("maintains");
     }
     let files = disk.paths().len();
-    let usual = bytes / small().segment_bytes as usize;
+    let without_doubling = bytes / small().segment_bytes as usize;
     assert!(
-        files < usual / 3,
-        "{files} files should be far fewer than {usual}"
+        files < without_doubling / 3,
+        "{files} files should be far fewer than {without_doubling}"
     );
     drop(wal);
     let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens");
@@ -170,7 +170,7 @@ fn log_with_recycled_files() -> (Arc<TestDisk>, Wal) {
     let (mut wal, _) = open(&disk).expect("opens");
     for index in 1..200 {
         wal.append(&[&write(index, 1, 1)]).expect("appends");
-        wal.maintenance().expect("upkeep");
+        wal.maintenance().expect("maintains");
     }
     // This step drops most of the log at once.
     step(&mut wal, 200).expect("append should succeed");
@@ -182,7 +182,7 @@ fn log_with_recycled_files() -> (Arc<TestDisk>, Wal) {
 fn recycled_files_are_deleted_on_a_nearly_full_disk() {
     let (disk, mut wal) = log_with_recycled_files();
     disk.report_free_bytes(1 << 20);
-    wal.maintenance().expect("upkeep");
+    wal.maintenance().expect("maintains");
     assert!(!has_recycled_files(&disk));
 }
 
@@ -191,7 +191,7 @@ fn recycled_files_are_deleted_on_a_nearly_full_disk() {
 fn log_with_recycled_files_opens_on_a_full_disk() {
     let (disk, wal) = log_with_recycled_files();
     drop(wal);
-    disk.set_room(Some(disk.used()));
+    disk.set_capacity(Some(disk.used()));
     let (_wal, recovered) = open(&disk).expect("log should open on a full disk");
     assert_eq!(recovered.restored.last, 200);
 }
@@ -207,8 +207,8 @@ fn step(wal: &mut Wal, index: u64) -> Result<(), Error> {
 fn full_disk_rejects_appends_until_space_is_freed() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
-    wal.maintenance().expect("upkeep");
-    disk.set_room(Some(disk.used()));
+    wal.maintenance().expect("maintains");
+    disk.set_capacity(Some(disk.used()));
     let mut writes: Vec<Write> = Vec::new();
     let mut warned = false;
     let rejected = loop {
@@ -228,14 +228,14 @@ fn full_disk_rejects_appends_until_space_is_freed() {
         warned,
         "low space should be reported before an append is rejected"
     );
-    assert!(wal.maintenance().expect("upkeep").low_space);
+    assert!(wal.maintenance().expect("maintains").low_space);
     let next = write(writes.len() as u64 + 1, 1, 1);
     wal.append(&[&next]).expect_err("disk should still be full");
     let image = disk.after_power_cut();
     let (_, recovered) = open(&image).expect("opens");
     assert_eq!(recovered.restored, model(&writes));
-    disk.set_room(None);
-    assert!(!wal.maintenance().expect("upkeep").low_space);
+    disk.set_capacity(None);
+    assert!(!wal.maintenance().expect("maintains").low_space);
     wal.append(&[&next]).expect("next append should succeed");
     writes.push(next);
     drop(wal);
@@ -247,26 +247,26 @@ fn full_disk_rejects_appends_until_space_is_freed() {
 /// this reason write nothing, so the log remains usable.
 #[test]
 fn descriptor_exhaustion_rejects_appends_temporarily() {
-    for openings in 0..2 {
+    for descriptors in 0..2 {
         let disk = Arc::new(TestDisk::default());
         let (mut wal, _) = open(&disk).expect("opens");
         let mut writes: Vec<Write> = Vec::new();
         for _ in 0..3 {
-            disk.set_openings(Some(openings));
+            disk.set_descriptors(Some(descriptors));
             let rejected = loop {
                 let next = write(writes.len() as u64 + 1, 1, 1);
                 match wal.append(&[&next]) {
                     Ok(_) => writes.push(next),
                     Err(error) => break error,
                 }
-                let kept_up = wal.maintenance();
-                kept_up.expect("too many open files should not fail maintenance");
+                wal.maintenance()
+                    .expect("too many open files should not fail maintenance");
             };
             assert!(matches!(rejected, Error::NoSpace { .. }), "{rejected}");
             let (_, recovered) = open(&disk.after_power_cut()).expect("opens");
             assert_eq!(recovered.restored, model(&writes));
-            disk.set_openings(None);
-            assert!(!wal.maintenance().expect("upkeep").low_space);
+            disk.set_descriptors(None);
+            assert!(!wal.maintenance().expect("maintains").low_space);
         }
         drop(wal);
         let (_, recovered) = open(&disk.after_kill()).expect("opens");
@@ -300,7 +300,7 @@ fn vote_and_base_survive_compaction() {
     let (mut wal, recovered) = open(&image).expect("opens");
     assert!(recovered.torn.is_some());
     wal.append(&[&vote]).expect("appends");
-    wal.maintenance().expect("upkeep");
+    wal.maintenance().expect("maintains");
     drop(wal);
     let logs = image.paths().into_iter();
     let logs = logs.filter(|path| path.extension() == Some("wal".as_ref()));
@@ -319,7 +319,7 @@ fn directory_lock_is_exclusive() {
     let (wal, _) = open(&disk).expect("opens");
     let reader = wal.reader();
     let error = open(&disk)
-        .map(|_| ())
+        .map(drop)
         .expect_err("directory should be locked");
     assert!(matches!(error, Error::Locked { .. }), "{error}");
     drop(wal);
@@ -368,8 +368,8 @@ fn reads_respect_limits_and_detect_corruption() {
     assert!(matches!(error, Error::Compacted { base: 2, .. }), "{error}");
     for path in disk.paths() {
         if path.extension() == Some("wal".as_ref()) {
-            let rotten = disk.bytes(&path).iter().map(|byte| byte ^ 1).collect();
-            disk.set_bytes(&path, rotten);
+            let corrupt = disk.bytes(&path).iter().map(|byte| byte ^ 1).collect();
+            disk.set_bytes(&path, corrupt);
         }
     }
     let error = reader
@@ -398,9 +398,9 @@ fn corrupt_first_batch_is_detected_despite_corrupt_next_header() {
     for pair in segments.windows(2) {
         let image = disk.after_kill();
         for (path, offset) in [(&pair[0], HEADER_BYTES + 6), (&pair[1], 20)] {
-            let mut rotten = image.bytes(path);
-            rotten[offset] ^= 1;
-            image.set_bytes(path, rotten);
+            let mut corrupt = image.bytes(path);
+            corrupt[offset] ^= 1;
+            image.set_bytes(path, corrupt);
         }
         let opened = open(&image).map(|(_, recovered)| recovered.restored);
         match opened {
@@ -423,17 +423,17 @@ fn spare_segment_proves_that_the_previous_first_batch_was_synced() {
     for first in (1..200).step_by(40) {
         wal.append(&[&write(first, 40, 1)]).expect("appends");
     }
-    wal.maintenance().expect("upkeep");
+    wal.maintenance().expect("maintains");
     drop(wal);
     let is_log = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "wal");
     let mut segments: Vec<_> = disk.paths().into_iter().filter(is_log).collect();
     segments.pop().expect("spare segment should exist");
     let active = segments.pop().expect("active segment should exist");
-    let mut rotten = disk.bytes(&active);
-    rotten[HEADER_BYTES + 6] ^= 1;
-    disk.set_bytes(&active, rotten);
+    let mut corrupt = disk.bytes(&active);
+    corrupt[HEADER_BYTES + 6] ^= 1;
+    disk.set_bytes(&active, corrupt);
     let error = open(&disk)
-        .map(|_| ())
+        .map(drop)
         .expect_err("corruption should be detected");
     assert!(
         error.to_string().contains(&*active.to_string_lossy()),
@@ -445,7 +445,7 @@ fn spare_segment_proves_that_the_previous_first_batch_was_synced() {
 fn oversized_append_gets_a_larger_segment() {
     let disk = Arc::new(TestDisk::default());
     let (mut wal, _) = open(&disk).expect("opens");
-    wal.maintenance().expect("upkeep");
+    wal.maintenance().expect("maintains");
     let mut large = write(1, 1, 1);
     large.entries = [entry(1, 1, &[5; 100_000])].into();
     let writes = [large, write(2, 1, 1)];
@@ -464,7 +464,7 @@ fn failed_replacement_of_the_spare_segment_can_be_retried() {
     let with_spare = || {
         let disk = Arc::new(TestDisk::default());
         let (mut wal, _) = open(&disk).expect("opens");
-        wal.maintenance().expect("upkeep");
+        wal.maintenance().expect("maintains");
         disk.take_ops();
         (disk, wal)
     };
@@ -512,9 +512,9 @@ fn append_beyond_the_limit_is_rejected_without_writing() {
 fn fill(disk: &TestDisk, wal: &mut Wal) -> Write {
     for index in 1.. {
         if index == 100 {
-            disk.set_room(Some(disk.used()));
+            disk.set_capacity(Some(disk.used()));
         }
-        wal.maintenance().expect("upkeep");
+        wal.maintenance().expect("maintains");
         let next = write(index, 1, 1);
         match wal.append(&[&next]) {
             Ok(_) => {}

@@ -82,9 +82,9 @@ pub(super) fn model(writes: &[Write]) -> Restored {
     for write in writes {
         restored.hard_state = write.hard_state;
         if let Some(base) = &write.base {
-            let keeps = log.iter().any(|entry| entry.position == base.position)
+            let is_in_log = log.iter().any(|entry| entry.position == base.position)
                 || restored.base.position == base.position;
-            log.retain(|entry| keeps && entry.position.index > base.position.index);
+            log.retain(|entry| is_in_log && entry.position.index > base.position.index);
             restored.base = (**base).clone();
         }
         if let Some(first) = write.entries.first() {

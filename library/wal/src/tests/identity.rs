@@ -81,8 +81,8 @@ fn set_identity_is_atomic_under_a_crash_at_any_point() {
     }
 }
 
-/// A replica would otherwise treat the directory as having no log, and could refuse to start instead
-/// of repairing it.
+/// A replica would otherwise treat the directory as having no log, and could refuse to start
+/// instead of repairing it.
 #[test]
 fn log_without_an_identity_file_is_corrupt() {
     let disk = Arc::new(TestDisk::default());
@@ -117,10 +117,10 @@ fn older_format_is_not_corruption() {
 #[test]
 fn rejected_identity_is_not_stored_by_a_later_append() {
     let (disk, mut wal) = joining();
-    disk.set_room(Some(disk.used()));
+    disk.set_capacity(Some(disk.used()));
     wal.set_identity(&identity(), &[&write(1, 100, 1)])
         .expect_err("disk should be full");
     wal.append(&writes().each_ref()).expect("appends");
-    disk.set_room(None);
+    disk.set_capacity(None);
     check_crashes(&disk, &[unjoined()], "after the append");
 }

@@ -32,7 +32,7 @@ fn content(index: u64) -> Vec<u8> {
     (0..700_000u64).map(|at| (at * 31 + index) as u8).collect()
 }
 
-fn short(index: u64) -> Vec<u8> {
+fn short_content(index: u64) -> Vec<u8> {
     content(index)[..90].to_vec()
 }
 
@@ -41,7 +41,7 @@ fn save(store: &SnapshotStore, index: u64, content: &[u8]) -> Result<(), Error> 
     for chunk in content.chunks(50_001) {
         writer.write(chunk)?;
     }
-    writer.finish().map(|_| ())
+    writer.finish().map(drop)
 }
 
 #[test]
@@ -72,11 +72,11 @@ fn store_keeps_two_snapshots_and_reads_the_newest() {
 #[test]
 fn snapshot_is_atomic_under_power_loss_at_every_byte() {
     let initial = Arc::new(TestDisk::default());
-    save(&store(&initial), 10, &short(10)).expect("saves");
+    save(&store(&initial), 10, &short_content(10)).expect("saves");
     for at in 0.. {
         let disk = initial.after_power_cut();
         disk.cut_power_after(at);
-        let saved = save(&store(&disk), 20, &short(20)).is_ok();
+        let saved = save(&store(&disk), 20, &short_content(20)).is_ok();
         for image in [disk.after_power_cut(), disk.after_kill()] {
             let newest = store(&image)
                 .newest(LogId::new(10, 1))
@@ -90,7 +90,7 @@ fn snapshot_is_atomic_under_power_loss_at_every_byte() {
             );
             let mut read = Vec::new();
             snapshot.read_to_end(&mut read).expect("reads");
-            assert_eq!(read, short(index));
+            assert_eq!(read, short_content(index));
             assert!(
                 !image
                     .paths()
@@ -108,14 +108,14 @@ fn snapshot_is_atomic_under_power_loss_at_every_byte() {
 fn corrupt_snapshot_falls_back_to_the_older_one() {
     let disk = Arc::new(TestDisk::default());
     for index in [10, 20] {
-        save(&store(&disk), index, &short(index)).expect("saves");
+        save(&store(&disk), index, &short_content(index)).expect("saves");
     }
     let path = disk.paths().pop().expect("snapshot files should exist");
-    let sound = disk.bytes(&path);
-    for at in 0..sound.len() {
-        let mut rotten = sound.clone();
-        rotten[at] ^= 0x55;
-        disk.set_bytes(&path, rotten);
+    let intact = disk.bytes(&path);
+    for at in 0..intact.len() {
+        let mut corrupt = intact.clone();
+        corrupt[at] ^= 0x55;
+        disk.set_bytes(&path, corrupt);
         let store = open(&disk, DIRECTORY_ID).unwrap_or_else(|error| panic!("byte {at}: {error}"));
         let newest = store.newest(LogId::new(10, 1));
         let newest = newest.expect("older snapshot should be usable");
@@ -159,7 +159,7 @@ fn missing_snapshot_is_reported() {
     );
     let error = store
         .newest(LogId::new(9, 2))
-        .map(|_| ())
+        .map(drop)
         .expect_err("compacted log should need a snapshot");
     assert!(error.to_string().contains("9@2"), "{error}");
 }
@@ -170,19 +170,19 @@ fn snapshot_seen_at_startup_survives_power_loss() {
     for failing in 0..8 {
         let disk = Arc::new(TestDisk::default());
         let first = store(&disk);
-        save(&first, 10, &short(10)).expect("saves");
+        save(&first, 10, &short_content(10)).expect("saves");
         disk.take_ops();
         disk.fail_op(failing, std::io::ErrorKind::Other);
-        let saved = save(&first, 20, &short(20));
+        let saved = save(&first, 20, &short_content(20));
         disk.take_ops();
         disk.fail_op(usize::MAX / 2, std::io::ErrorKind::Other);
-        let seen = store(&disk).list().expect("lists");
-        let kept = store(&disk.after_power_cut()).list().expect("lists");
-        assert_eq!(kept, seen, "operation {failing} failed: {saved:?}");
+        let listed = store(&disk).list().expect("lists");
+        let durable = store(&disk.after_power_cut()).list().expect("lists");
+        assert_eq!(durable, listed, "operation {failing} failed: {saved:?}");
     }
 }
 
-fn arrived(disk: &Arc<TestDisk>, content: &str) -> (SnapshotWriter, u64) {
+fn receive(disk: &Arc<TestDisk>, content: &str) -> (SnapshotWriter, u64) {
     let writer = store(disk).receive(&base(20), content).expect("begins");
     let length = writer.length();
     (writer, length)
@@ -191,15 +191,15 @@ fn arrived(disk: &Arc<TestDisk>, content: &str) -> (SnapshotWriter, u64) {
 #[test]
 fn partial_snapshot_is_resumed_by_the_next_writer() {
     let disk = Arc::new(TestDisk::default());
-    let sound = content(20);
-    for (round, chunk) in sound.chunks(300_000).enumerate() {
-        let (mut writer, length) = arrived(&disk, "a");
+    let intact = content(20);
+    for (round, chunk) in intact.chunks(300_000).enumerate() {
+        let (mut writer, length) = receive(&disk, "a");
         assert_eq!(length, round as u64 * 300_000);
-        let before = crc32c::crc32c(&sound[..length as usize]);
+        let before = crc32c::crc32c(&intact[..length as usize]);
         assert_eq!(writer.checksum(), before);
         writer.write(chunk).expect("stores");
     }
-    let (writer, _) = arrived(&disk, "a");
+    let (writer, _) = receive(&disk, "a");
     writer.finish().expect("finishes");
     let newest = store(&disk)
         .newest(LogId::new(20, 1))
@@ -207,17 +207,17 @@ fn partial_snapshot_is_resumed_by_the_next_writer() {
     let mut read = Vec::new();
     let mut snapshot = newest.snapshot.expect("snapshot should exist");
     snapshot.read_to_end(&mut read).expect("reads");
-    assert_eq!(read, sound);
+    assert_eq!(read, intact);
     assert_eq!(disk.paths().len(), 1, "no other file should remain");
 }
 
 #[test]
 fn different_content_or_base_restarts_the_transfer() {
     let disk = Arc::new(TestDisk::default());
-    let (mut writer, _) = arrived(&disk, "a");
+    let (mut writer, _) = receive(&disk, "a");
     writer.write(b"of a").expect("stores");
     drop(writer);
-    let (mut writer, length) = arrived(&disk, "b");
+    let (mut writer, length) = receive(&disk, "b");
     assert_eq!((length, disk.paths().len()), (0, 1));
     writer.write(b"of b").expect("stores");
     drop(writer);
@@ -232,7 +232,7 @@ fn different_content_or_base_restarts_the_transfer() {
         "a different membership should restart the transfer"
     );
     drop(writer);
-    let (writer, length) = arrived(&disk, "b");
+    let (writer, length) = receive(&disk, "b");
     assert_eq!(length, 0);
     writer.discard();
     assert_eq!(
@@ -245,13 +245,13 @@ fn different_content_or_base_restarts_the_transfer() {
 #[test]
 fn partial_snapshot_is_removed_by_a_newer_one() {
     let disk = Arc::new(TestDisk::default());
-    for (index, is_left) in [(10, true), (30, false)] {
-        let (mut writer, _) = arrived(&disk, "a");
+    for (index, is_kept) in [(10, true), (30, false)] {
+        let (mut writer, _) = receive(&disk, "a");
         writer.write(b"of a").expect("stores");
         drop(writer);
-        save(&store(&disk), index, &short(index)).expect("saves");
-        let (_, length) = arrived(&disk, "a");
-        assert_eq!(length > 0, is_left, "after a snapshot at {index}");
+        save(&store(&disk), index, &short_content(index)).expect("saves");
+        let (_, length) = receive(&disk, "a");
+        assert_eq!(length > 0, is_kept, "after a snapshot at {index}");
     }
 }
 
@@ -262,10 +262,15 @@ fn partial_snapshot_is_removed_by_a_newer_one() {
 fn snapshot_from_another_directory_is_rejected_and_kept() {
     for (theirs, ours) in [(20, 10), (10, 20)] {
         let disk = Arc::new(TestDisk::default());
-        save(&open(&disk, 0xb).expect("opens"), theirs, &short(theirs)).expect("saves");
+        save(
+            &open(&disk, 0xb).expect("opens"),
+            theirs,
+            &short_content(theirs),
+        )
+        .expect("saves");
         let foreign = disk.paths().pop().expect("snapshot should exist");
         let store = SnapshotStore::existing(disk.clone(), Path::new(DIR), 0xa);
-        save(&store, ours, &short(ours)).expect("saves");
+        save(&store, ours, &short_content(ours)).expect("saves");
         let message = open(&disk, 0xa)
             .map(drop)
             .expect_err("foreign snapshot should be rejected");
@@ -287,7 +292,7 @@ fn snapshot_from_another_directory_is_rejected_and_kept() {
 #[test]
 fn partial_snapshot_from_another_directory_is_not_resumed() {
     let disk = Arc::new(TestDisk::default());
-    let (mut writer, _) = arrived(&disk, "a");
+    let (mut writer, _) = receive(&disk, "a");
     writer.write(b"of a").expect("stores");
     drop(writer);
     let elsewhere = open(&disk, DIRECTORY_ID + 1).expect("opens");
@@ -298,7 +303,7 @@ fn partial_snapshot_from_another_directory_is_not_resumed() {
 #[test]
 fn snapshot_is_seekable_and_verified_on_a_full_read() {
     let disk = Arc::new(TestDisk::default());
-    save(&store(&disk), 10, &short(10)).expect("saves");
+    save(&store(&disk), 10, &short_content(10)).expect("saves");
     let open = || store(&disk).at(LogId::new(10, 1)).expect("opens");
     let mut reader = open();
     for at in [89, 0, 40, 90] {
@@ -307,15 +312,15 @@ fn snapshot_is_seekable_and_verified_on_a_full_read() {
             .expect("offset should be in range");
         let mut read = Vec::new();
         reader.read_to_end(&mut read).expect("reads");
-        assert_eq!(read, short(10)[at as usize..]);
+        assert_eq!(read, short_content(10)[at as usize..]);
     }
     assert!(reader.seek(SeekFrom::Start(91)).is_err());
     assert!(reader.seek(SeekFrom::End(-91)).is_err());
     let path = disk.paths().pop().expect("snapshot should exist");
-    let mut rotten = disk.bytes(&path);
-    let place = rotten.len() - 60;
-    rotten[place] ^= 1;
-    disk.set_bytes(&path, rotten);
+    let mut corrupt = disk.bytes(&path);
+    let offset = corrupt.len() - 60;
+    corrupt[offset] ^= 1;
+    disk.set_bytes(&path, corrupt);
     let mut reader = open();
     reader
         .seek(SeekFrom::Start(40))
@@ -334,7 +339,7 @@ fn snapshot_is_seekable_and_verified_on_a_full_read() {
 #[test]
 fn removing_a_snapshot_twice_succeeds() {
     let store = store(&Arc::new(TestDisk::default()));
-    save(&store, 10, &short(10)).expect("saves");
+    save(&store, 10, &short_content(10)).expect("saves");
     for _ in 0..2 {
         store
             .remove(LogId::new(10, 1))

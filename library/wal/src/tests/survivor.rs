@@ -28,7 +28,7 @@ fn history() -> Vec<Write> {
 
 /// Returns the write that replica 2 would make if it won term 9 alone and appended a membership and
 /// a command.
-fn alone() -> Write {
+fn recovery_write() -> Write {
     let payload = Membership::initial([Member::voter(2, "b:2")]).to_bytes();
     let entry = Entry {
         position: LogId::new(13, 9),
@@ -56,7 +56,7 @@ fn before() -> Restored {
 }
 
 fn after() -> Restored {
-    model(&[&history()[..], &[alone()]].concat())
+    model(&[&history()[..], &[recovery_write()]].concat())
 }
 
 fn written() -> Arc<TestDisk> {
@@ -64,7 +64,7 @@ fn written() -> Arc<TestDisk> {
     let (mut wal, _) = open(&disk).expect("opens");
     for write in &history() {
         wal.append(&[write]).expect("appends");
-        wal.maintenance().expect("upkeep");
+        wal.maintenance().expect("maintains");
     }
     drop(wal);
     disk.after_power_cut()
@@ -92,7 +92,7 @@ fn recover(disk: &Arc<TestDisk>) -> Result<(), Error> {
     if survivor(disk).identity().cluster == NEW {
         return survivor(disk).open()?.checkpoint();
     }
-    move_to(disk, NEW, &alone())
+    move_to(disk, NEW, &recovery_write())
 }
 
 fn check_recovered(disk: &Arc<TestDisk>, at: &str) {
@@ -104,13 +104,13 @@ fn check_recovered(disk: &Arc<TestDisk>, at: &str) {
     wal.append(&[&write(15, 2, 10)]).expect("appends");
     drop(wal);
     let (_wal, recovered) = open(&disk.after_power_cut()).expect("log should reopen");
-    let all = [&history()[..], &[alone(), write(15, 2, 10)]].concat();
+    let all = [&history()[..], &[recovery_write(), write(15, 2, 10)]].concat();
     assert_eq!(recovered.restored, model(&all), "{at}");
 }
 
 /// Checks that the directory contains either the old cluster id and log or the new cluster id and
 /// log, and that running the recovery again completes it.
-fn check_whole(disk: &Arc<TestDisk>, at: &str) {
+fn check_atomic(disk: &Arc<TestDisk>, at: &str) {
     let image = disk.after_power_cut();
     let (_wal, recovered) = open(&image).unwrap_or_else(|error| panic!("{at}: {error}"));
     let found = (recovered.identity.cluster, recovered.restored);
@@ -123,37 +123,37 @@ fn check_whole(disk: &Arc<TestDisk>, at: &str) {
 
 #[test]
 fn recovery_is_atomic_under_a_crash_at_every_step() {
-    let whole = written();
-    whole.take_ops();
-    recover(&whole).expect("recovery should succeed");
-    let total = whole.take_ops().len();
+    let fault_free = written();
+    fault_free.take_ops();
+    recover(&fault_free).expect("recovery should succeed");
+    let total = fault_free.take_ops().len();
     assert!(total > 8, "only {total} steps");
-    check_recovered(&whole.after_power_cut(), "after completion");
+    check_recovered(&fault_free.after_power_cut(), "after completion");
     for at in 0..total {
         let disk = written();
         disk.take_ops();
         disk.fail_op(at, io::ErrorKind::Other);
         recover(&disk).expect_err("injected fault should fail the recovery");
-        for (image, how) in [(disk.after_power_cut(), "cut"), (disk.after_kill(), "kill")] {
-            check_whole(&image, &format!("{how} at step {at}"));
+        for (image, fault) in [(disk.after_power_cut(), "cut"), (disk.after_kill(), "kill")] {
+            check_atomic(&image, &format!("{fault} at step {at}"));
         }
         for seed in 0..12 {
-            check_whole(&disk.after_tear(seed), &format!("torn {seed} at step {at}"));
+            check_atomic(&disk.after_tear(seed), &format!("torn {seed} at step {at}"));
         }
     }
 }
 
 #[test]
 fn recovery_is_atomic_under_power_loss_at_every_byte() {
-    let whole = written();
-    let began = whole.written();
-    recover(&whole).expect("recovery should succeed");
-    for at in 0..whole.written() - began {
+    let fault_free = written();
+    let start = fault_free.written();
+    recover(&fault_free).expect("recovery should succeed");
+    for at in 0..fault_free.written() - start {
         let disk = written();
         disk.cut_power_after(at);
         recover(&disk).expect_err("power loss should fail the recovery");
-        check_whole(&disk.after_power_cut(), &format!("cut at byte {at}"));
-        check_whole(&disk.after_kill(), &format!("kill at byte {at}"));
+        check_atomic(&disk.after_power_cut(), &format!("cut at byte {at}"));
+        check_atomic(&disk.after_kill(), &format!("kill at byte {at}"));
     }
 }
 
@@ -183,15 +183,15 @@ fn inspection_is_read_only_and_takes_the_lock() {
     };
     let found = contents(&disk);
     disk.take_ops();
-    let looked_at = survivor(&disk);
-    assert_eq!(*looked_at.restored(), before());
-    assert_eq!(looked_at.identity().cluster, identity().cluster);
-    assert!(looked_at.snapshots().list().expect("none").is_empty());
+    let offline = survivor(&disk);
+    assert_eq!(*offline.restored(), before());
+    assert_eq!(offline.identity().cluster, identity().cluster);
+    assert!(offline.snapshots().list().expect("none").is_empty());
     let error = open(&disk)
         .map(drop)
         .expect_err("inspection should hold the lock");
     assert!(matches!(error, Error::Locked { .. }), "{error}");
-    drop(looked_at);
+    drop(offline);
     assert_eq!(disk.take_ops(), []);
     assert_eq!(contents(&disk), found);
 
@@ -218,7 +218,7 @@ fn recovered_replica_can_be_recovered_again() {
     let (mut wal, _) = open(&disk).expect("opens");
     wal.append(&[&write(15, 3, 10)]).expect("appends");
     drop(wal);
-    let mut again = alone();
+    let mut again = recovery_write();
     let entries = Arc::make_mut(&mut again.entries);
     entries[0].position = LogId::new(18, 11);
     entries[1].position = LogId::new(19, 11);
@@ -226,7 +226,7 @@ fn recovered_replica_can_be_recovered_again() {
     move_to(&disk, 0xc3, &again).expect("recovery should succeed");
     let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens");
     assert_eq!(recovered.identity.cluster, 0xc3);
-    let all = [&history()[..], &[alone(), write(15, 3, 10), again]].concat();
+    let all = [&history()[..], &[recovery_write(), write(15, 3, 10), again]].concat();
     assert_eq!(recovered.restored, model(&all));
 }
 
@@ -264,7 +264,8 @@ fn new_cluster_id_outlives_the_segment_of_the_recovery() {
     assert_eq!(survivor(&disk.after_power_cut()).identity().cluster, NEW);
 }
 
-/// A repair moves the files aside one by one. If it is interrupted, the next start must continue it.
+/// A repair moves the files aside one by one. If it is interrupted, the next start must continue
+/// it.
 #[test]
 fn partly_moved_directory_is_corrupt() {
     let disk = written();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use littleraft_core::{Restored, Write};
 
-use super::crash::{files, finished, history};
+use super::crash::{files, history, log_with};
 use super::disk::{Op, TestDisk};
 use super::harness::*;
 use crate::segment::ALIGNMENT;
@@ -30,11 +30,11 @@ fn check_every_tail(disk: &TestDisk, fault: Fault, allowed: &[Restored]) {
             fault(&mut bytes, at);
             let image = disk.after_kill();
             image.set_bytes(&path, bytes);
-            let place = || format!("{} from byte {at}", path.display());
+            let location = || format!("{} from byte {at}", path.display());
             match open(&image) {
-                Ok((_, found)) => assert!(allowed.contains(&found.restored), "{}", place()),
+                Ok((_, found)) => assert!(allowed.contains(&found.restored), "{}", location()),
                 Err(Error::Corrupt(_)) => rejected += 1,
-                Err(other) => panic!("{}: {other}", place()),
+                Err(other) => panic!("{}: {other}", location()),
             }
         }
     }
@@ -55,7 +55,7 @@ fn without_spare(writes: &[Write]) -> (Arc<TestDisk>, Wal) {
 fn for_each_log(check: impl Fn(&TestDisk, &Wal, &[Write])) {
     let history = history();
     for count in 1..=history.len() {
-        for build in [finished, without_spare] {
+        for build in [log_with, without_spare] {
             let (disk, wal) = build(&history[..count]);
             check(&disk, &wal, &history[..count]);
         }
@@ -79,7 +79,7 @@ fn zeroed_tail_loses_nothing_after_a_checkpoint() {
 #[test]
 fn zeroed_tail_can_lose_only_appends_since_the_checkpoint() {
     let writes = &history()[..5];
-    let (disk, mut wal) = finished(&writes[..3]);
+    let (disk, mut wal) = log_with(&writes[..3]);
     wal.checkpoint().expect("checkpoints");
     for write in &writes[3..] {
         wal.append(&[write]).expect("appends");
@@ -90,7 +90,7 @@ fn zeroed_tail_can_lose_only_appends_since_the_checkpoint() {
 
 #[test]
 fn checkpoint_syncs_only_the_manifest_and_only_after_an_append() {
-    let (disk, wal) = finished(&history());
+    let (disk, wal) = log_with(&history());
     disk.take_ops();
     wal.checkpoint().expect("checkpoints");
     wal.checkpoint().expect("checkpoints");
@@ -113,7 +113,7 @@ fn open_log_detects_lost_files() {
         |disk| disk.set_bytes(&first_segment(), Vec::new()),
     ];
     for fault in faults {
-        let (disk, wal) = finished(&[write(1, 1, 1)]);
+        let (disk, wal) = log_with(&[write(1, 1, 1)]);
         wal.check_files().expect("files should be intact");
         fault(&disk);
         assert!(matches!(wal.check_files(), Err(Error::Corrupt(_))));
@@ -124,7 +124,7 @@ fn open_log_detects_lost_files() {
 /// hide the hard state.
 #[test]
 fn repair_sees_the_readable_hard_state_or_an_error() {
-    let (disk, wal) = finished(&[write(1, 3, 1)]);
+    let (disk, wal) = log_with(&[write(1, 3, 1)]);
     drop(wal);
     let read =
         |disk: &TestDisk| CorruptDirectory::read(disk, Path::new(DIR)).map(|dir| dir.hard_state);
