@@ -192,35 +192,32 @@ mod tests {
     #[cfg(unix)]
     #[test]
     fn deletion_is_detected_even_if_the_path_cannot_be_resolved() {
-        let name = format!("little-raft-deleted-{}", std::process::id());
-        let path = std::env::temp_dir().join(name);
+        let dir = tempfile::tempdir().expect("creates");
+        let path = dir.path().join("file");
         let file = RealDisk.create(&path).expect("creates");
         assert!(file.is_at(&path).expect("checks"));
         fs::remove_file(&path).expect("deletes");
         // Use a symbolic link loop to cause the error, because a permission error would not occur
         // when the test runs as root.
         std::os::unix::fs::symlink(&path, &path).expect("links");
-        let found = file.is_at(&path);
-        fs::remove_file(&path).expect("deletes");
-        assert!(!found.expect("checks"));
+        assert!(!file.is_at(&path).expect("checks"));
     }
 
     #[test]
     fn open_file_is_found_at_its_new_name() {
-        let name = format!("little-raft-renamed-{}", std::process::id());
-        let old = std::env::temp_dir().join(name);
-        let new = old.with_extension("new");
+        let dir = tempfile::tempdir().expect("creates");
+        let old = dir.path().join("old");
+        let new = dir.path().join("new");
         let file = RealDisk.create(&old).expect("creates");
         RealDisk.rename(&old, &new).expect("renames");
         let found = [&old, &new].map(|path| file.is_at(path).expect("checks"));
-        fs::remove_file(&new).expect("deletes");
         assert_eq!(found, [false, true]);
     }
 
     #[test]
     fn lock_is_released_while_a_child_has_the_file_open() {
-        let name = format!("little-raft-lock-{}", std::process::id());
-        let path = std::env::temp_dir().join(name);
+        let dir = tempfile::tempdir().expect("creates");
+        let path = dir.path().join("lock");
         let file = File::create(&path).expect("temp dir should be writable");
         FileExt::try_lock(&file).expect("new file should not be locked");
         // Simulate a child process that is being spawned, which shares the open file with its
@@ -229,7 +226,6 @@ mod tests {
         drop(RealLock { file });
         let relocked = RealDisk.lock(&path).map(drop);
         drop(inherited);
-        fs::remove_file(&path).expect("lock file should exist");
         relocked.expect("lock should have been released");
     }
 }

@@ -1,30 +1,11 @@
 //! Tests of the log on the real file system.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use littleraft_core::{HardState, Identity, MemberId, ReplicaId, Write};
-use littleraft_wal::{Error, Options, RealDisk, Wal};
-
-/// A directory that is removed when the test ends.
-struct Scratch(PathBuf);
-
-impl Scratch {
-    fn new() -> Self {
-        static COUNT: AtomicU64 = AtomicU64::new(0);
-        let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("little-raft-wal-{}-{count}", std::process::id());
-        Self(std::env::temp_dir().join(name))
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _nothing_depends_on_it = fs::remove_dir_all(&self.0);
-    }
-}
+use littleraft_wal::{Error, Options, RealDisk, RecoveredLog, Wal};
+use tempfile::{NamedTempFile, tempdir};
 
 fn identity() -> Identity {
     Identity {
@@ -34,7 +15,7 @@ fn identity() -> Identity {
     }
 }
 
-fn open(dir: &Path) -> Result<(Wal, littleraft_wal::RecoveredLog), Error> {
+fn open(dir: &Path) -> Result<(Wal, RecoveredLog), Error> {
     Wal::open(Arc::new(RealDisk), dir, Options::default(), &identity())
 }
 
@@ -54,8 +35,8 @@ fn vote(term: u64) -> Write {
 
 #[test]
 fn log_persists_across_restarts_and_is_locked() {
-    let scratch = Scratch::new();
-    let dir = scratch.0.join("deep").join("down");
+    let root = tempdir().expect("creates");
+    let dir = root.path().join("deep").join("down");
     let (mut wal, recovered) = open(&dir).expect("opens");
     assert_eq!(recovered.identity, identity());
     let joined = Identity {
@@ -77,27 +58,25 @@ fn log_persists_across_restarts_and_is_locked() {
 
 #[test]
 fn error_names_a_file_in_place_of_the_directory() {
-    let scratch = Scratch::new();
-    fs::write(&scratch.0, "a file").expect("writes");
-    let error = open(&scratch.0)
+    let file = NamedTempFile::new().expect("creates");
+    let error = open(file.path())
         .map(drop)
         .expect_err("a file should not open as a directory");
-    let named = error.to_string().contains(&*scratch.0.to_string_lossy());
-    fs::remove_file(&scratch.0).expect("removes");
-    assert!(named, "{error}");
+    let path = file.path().to_string_lossy();
+    assert!(error.to_string().contains(&*path), "{error}");
 }
 
 const APPENDS: usize = 100;
 
 #[test]
-fn a_hundred_appends() {
-    let scratch = Scratch::new();
-    let (mut wal, _) = open(&scratch.0).expect("opens");
+fn repeated_appends_are_restored() {
+    let dir = tempdir().expect("creates");
+    let (mut wal, _) = open(dir.path()).expect("opens");
     for term in 1..=APPENDS as u64 {
         wal.append(&[&vote(term)]).expect("appends");
     }
     drop(wal);
-    let (_wal, recovered) = open(&scratch.0).expect("opens");
+    let (_wal, recovered) = open(dir.path()).expect("opens");
     assert_eq!(recovered.restored.hard_state.term, APPENDS as u64);
 }
 
@@ -110,9 +89,8 @@ fn strace(test: &str, filter: &str) -> Option<String> {
         littleraft_test_support::skipped("strace is not installed");
         return None;
     }
-    let scratch = Scratch::new();
-    fs::create_dir_all(&scratch.0).expect("makes");
-    let trace = scratch.0.join("trace");
+    let dir = tempdir().expect("creates");
+    let trace = dir.path().join("trace");
     let output = Command::new("strace")
         .args(["-f", "-y", "-e", filter])
         .arg("-o")
@@ -122,7 +100,7 @@ fn strace(test: &str, filter: &str) -> Option<String> {
         .output()
         .expect("strace should start");
     assert!(output.status.success(), "{output:?}");
-    Some(fs::read_to_string(&trace).expect("reads"))
+    Some(std::fs::read_to_string(&trace).expect("reads"))
 }
 
 /// A new name survives a power failure only after its parent directory is synced.
@@ -144,10 +122,14 @@ fn new_names_are_synced_in_their_directories() {
     for call in trace.lines().filter(|line| line.ends_with("= 0")) {
         if call.contains("fsync(") {
             let synced = call.split(['<', '>']).nth(1).map(Path::new);
-            unsynced.retain(|path: &PathBuf| path.parent() != synced);
+            unsynced.retain(|path: &std::path::PathBuf| path.parent() != synced);
         } else if let Some(created) = call.rsplit('"').nth(1) {
             let relative = Path::new(created).strip_prefix(&temp_dir);
-            unsynced.push(resolved.join(relative.expect("path should be temporary")));
+            let relative = relative.expect("path should be temporary");
+            // The test itself creates the outermost directory.
+            if relative.components().count() > 1 {
+                unsynced.push(resolved.join(relative));
+            }
         }
     }
     assert!(unsynced.is_empty(), "not synced: {unsynced:?}\n{trace}");
@@ -157,7 +139,10 @@ fn new_names_are_synced_in_their_directories() {
 #[cfg(target_os = "linux")]
 #[test]
 fn append_takes_one_write_and_one_fsync() {
-    let Some(trace) = strace("a_hundred_appends", "trace=pwrite64,write,fdatasync,fsync") else {
+    let Some(trace) = strace(
+        "repeated_appends_are_restored",
+        "trace=pwrite64,write,fdatasync,fsync",
+    ) else {
         return;
     };
     let calls: Vec<&str> = trace
