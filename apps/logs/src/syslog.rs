@@ -117,7 +117,9 @@ fn parse(header: &str) -> Message<String> {
 /// Splits what follows an RFC 5424 header into the UUID, which may be empty, and the text.
 fn split_uuid(rest: &str) -> (&str, &str) {
     let element = rest.strip_prefix(UUID_ELEMENT);
-    let (uuid, text) = match element.and_then(|element| element.split_once("\"]")) {
+    let parts = element.and_then(|element| element.split_once("\"]"));
+    // An element with anything after the UUID is not ours, so it is part of the text.
+    let (uuid, text) = match parts.filter(|(uuid, _)| !uuid.contains('"')) {
         Some(parts) => parts,
         None if rest == "-" || rest.starts_with("- ") => ("", &rest[1..]),
         None => return ("", rest),
@@ -190,6 +192,16 @@ mod tests {
                     expected
                 );
             }
+        }
+    }
+
+    #[test]
+    fn element_with_more_than_a_uuid_is_part_of_the_text() {
+        for expected in [
+            r#"[little-raft uuid="1" x="y"] sent"#,
+            r#"[little-raft uuid="1" unclosed a["b"] sent"#,
+        ] {
+            assert_eq!(text(&format!("<13>1 - one mail - - {expected}")), expected);
         }
     }
 
