@@ -160,7 +160,7 @@ impl Pending {
             first_failure.get_or_insert_with(Instant::now);
             sleep(BACKOFF).await;
         }
-        Failure::no_leader("no quorum is reachable").into_response()
+        Failure::no_leader("no leader is reachable").into_response()
     }
 
     async fn attempt(&self) -> Option<Response> {
