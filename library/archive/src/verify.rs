@@ -174,7 +174,9 @@ impl Bucket {
             let location = Location::Snapshot(*snapshot);
             let manifest = self.read::<Manifest>(&snapshot.path(timeline));
             if let Some(manifest) = findings.intact(location, manifest)?
-                && let Some(part) = manifest.part_names(timeline).find(|it| !parts.contains(it))
+                && let Some(part) = manifest
+                    .part_names(timeline)
+                    .find(|name| !parts.contains(name))
             {
                 findings.add(location, ArchiveError::corrupt(&part, MISSING));
             }

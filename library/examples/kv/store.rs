@@ -81,7 +81,10 @@ impl Store {
 impl View {
     pub fn get(&self, key: &str) -> io::Result<Option<String>> {
         let table = self.0.open_table(KEYS).map_err(failed)?;
-        Ok(table.get(key).map_err(failed)?.map(|it| it.value().into()))
+        Ok(table
+            .get(key)
+            .map_err(failed)?
+            .map(|guard| guard.value().into()))
     }
 }
 

@@ -96,7 +96,9 @@ fn downtimes(bucket: &Bucket, own: TimelineId, now: u64) -> Result<Vec<Range<u64
     let mut times = Vec::from_iter(starts.filter(|time| (1..now).contains(time)).chain([now]));
     times.sort_unstable();
     let periods = times.windows(2).map(|pair| pair[0]..pair[1]);
-    Ok(periods.filter(|it| it.end - it.start > usual).collect())
+    Ok(periods
+        .filter(|period| period.end - period.start > usual)
+        .collect())
 }
 
 /// Returns the oldest snapshot of `source` that an inherited snapshot depends on.

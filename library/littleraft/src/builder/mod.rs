@@ -142,7 +142,10 @@ impl<M: RawStateMachine> Builder<M> {
     /// ```
     pub fn join(mut self, addresses: impl IntoIterator<Item = impl ToString>) -> Self {
         self.mode = Mode::Join;
-        self.join_at = addresses.into_iter().map(|it| it.to_string()).collect();
+        self.join_at = addresses
+            .into_iter()
+            .map(|address| address.to_string())
+            .collect();
         self
     }
 

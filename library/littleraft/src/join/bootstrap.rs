@@ -112,7 +112,7 @@ impl Joiner {
     /// starts at the first call after it.
     pub(crate) fn expire_check(&mut self, now: u64) {
         let checked = &mut self.bootstrap.checked;
-        checked.take_if(|it| now >= *it.expires_at.get_or_insert(now + CHECK_LIFETIME));
+        checked.take_if(|check| now >= *check.expires_at.get_or_insert(now + CHECK_LIFETIME));
     }
 
     /// Returns whether this replica's state may become the initial state of a cluster.

@@ -266,7 +266,7 @@ impl Joiner {
     /// Returns the addresses to send requests to, and whether each is a configured one.
     fn addresses(&self) -> BTreeMap<String, bool> {
         let others = |members: &[Member]| {
-            let others = members.iter().filter(|it| it.id != self.id.replica);
+            let others = members.iter().filter(|member| member.id != self.id.replica);
             Vec::from_iter(others.map(|member| member.address.clone()))
         };
         let mut addresses = BTreeMap::new();

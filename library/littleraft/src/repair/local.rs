@@ -36,11 +36,11 @@ impl Repairer {
         let store =
             SnapshotStore::open(self.disk.clone(), &self.dir.join("snapshots"), directory_id);
         let newest = store
-            .and_then(|it| it.newest(LogId::default()))
+            .and_then(|store| store.newest(LogId::default()))
             .map_err(StorageError::fatal)?;
         Ok(newest
             .snapshot
-            .map(|it| it.base().clone())
+            .map(|snapshot| snapshot.base().clone())
             .unwrap_or_default())
     }
 }

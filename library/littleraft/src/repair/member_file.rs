@@ -76,7 +76,9 @@ impl MemberFile {
     /// Returns the repairs that moved data aside during the day before `now`.
     pub(super) fn recent_repairs(&self, now: Duration) -> impl Iterator<Item = &RepairRecord> {
         let repairs = self.repairs.iter();
-        repairs.filter(move |it| it.old_data.is_some() && now.saturating_sub(it.started_at) < DAY)
+        repairs.filter(move |repair| {
+            repair.old_data.is_some() && now.saturating_sub(repair.started_at) < DAY
+        })
     }
 
     /// Records the start of a repair, and drops the records that no longer count toward the limit.

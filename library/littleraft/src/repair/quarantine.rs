@@ -45,7 +45,8 @@ impl Repairer {
         let joined = old.identity.filter(|stored| stored.cluster != 0);
         let is_current = |file: &MemberFile| {
             let expected = (file.identity.cluster, file.identity.replica);
-            expected.1 == id && joined.is_none_or(|it| (it.cluster, it.replica) == expected)
+            expected.1 == id
+                && joined.is_none_or(|stored| (stored.cluster, stored.replica) == expected)
         };
         self.member_file()?
             .filter(is_current)
@@ -110,7 +111,7 @@ impl Repairer {
         }
         let used = f64::from(count) / f64::from(self.repairs_per_day);
         let backoff = BACKOFF_MAX.mul_f64(used * used);
-        let rest = |it: &RepairRecord| backoff.saturating_sub(now.abs_diff(it.started_at));
+        let rest = |repair: &RepairRecord| backoff.saturating_sub(now.abs_diff(repair.started_at));
         Ok(file.recent_repairs(now).map(rest).max().unwrap_or_default())
     }
 

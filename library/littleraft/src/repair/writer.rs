@@ -182,7 +182,7 @@ impl MemberFileWriter {
         let Some(repair) = file
             .repairs
             .last_mut()
-            .filter(|it| it.finished_at.is_none())
+            .filter(|repair| repair.finished_at.is_none())
         else {
             return Vec::new();
         };

@@ -411,7 +411,11 @@ impl<M: RawStateMachine> Replicated<M> {
                 let response = self.apply_command(entry, payload)?;
                 // Ignore an encoding error, because a response that cannot be encoded must not stop
                 // the cluster.
-                let encode = |it| contain_panic("encode", || (codec.encode)(it)).ok()?.ok();
+                let encode = |response| {
+                    contain_panic("encode", || (codec.encode)(response))
+                        .ok()?
+                        .ok()
+                };
                 self.sessions
                     .answered(request_id, checksum, response.as_ref().and_then(encode));
                 let number = request_id.number;

@@ -184,11 +184,11 @@ impl Sessions {
                 .by_id
                 .get_mut(id)
                 .into_iter()
-                .flat_map(|it| &mut it.answered);
+                .flat_map(|state| &mut state.answered);
             for (number, answered) in answered {
                 let is_newest = (*id, *number) == (newest.session, newest.number);
                 if self.bytes > if is_newest { BYTES_MAX } else { BYTES_MAX / 2 } {
-                    self.bytes -= answered.response.take().map_or(0, |it| it.len());
+                    self.bytes -= answered.response.take().map_or(0, |bytes| bytes.len());
                 }
             }
         }

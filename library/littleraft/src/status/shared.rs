@@ -307,7 +307,7 @@ impl SharedStatus {
         let corruption = Corruption::of(&reason).filter(|_| self.is_self_healing);
         let now = from_unix_nanos(self.lock().host.now().wall);
         let phase = match corruption {
-            Some(it) => Phase::Repairing(reason, Repair::new(it.to_string(), now)),
+            Some(cause) => Phase::Repairing(reason, Repair::new(cause.to_string(), now)),
             None => Phase::Stopped(reason),
         };
         self.enter(phase, |old| matches!(old, Phase::Opening | Phase::Running));
@@ -478,7 +478,10 @@ impl Inner {
             Phase::Stopped(reason) => {
                 // The leader does not send a replica the membership that removes it.
                 if *reason == StopReason::Removed {
-                    let others = status.members.iter().filter(|it| it.id != status.id);
+                    let others = status
+                        .members
+                        .iter()
+                        .filter(|member| member.id != status.id);
                     status.members = others.cloned().collect();
                 }
                 status.stopped = Some(reason.clone());
@@ -487,7 +490,7 @@ impl Inner {
                 for repair in status
                     .repair
                     .iter_mut()
-                    .filter(|it| it.finished_at.is_none())
+                    .filter(|repair| repair.finished_at.is_none())
                 {
                     repair.waiting = Some("no leader is known".into());
                 }

@@ -154,7 +154,11 @@ impl AddressBook {
     pub(crate) fn begin_round(&mut self, now: u64, timeout: u64) -> Vec<(MemberId, Ping)> {
         let mut targets = Vec::new();
         let mut missing = Vec::new();
-        for (id, peer) in self.peers.iter_mut().filter(|it| it.1.recorded().is_some()) {
+        for (id, peer) in self
+            .peers
+            .iter_mut()
+            .filter(|(_, peer)| peer.recorded().is_some())
+        {
             targets.extend(
                 peer.begin_round(now, timeout)
                     .into_iter()
@@ -194,7 +198,10 @@ impl AddressBook {
             self.report(now, from, &ping.source);
             self.limit_guests();
         }
-        let missing = self.peers.iter().filter(|it| ping.missing.contains(it.0));
+        let missing = self
+            .peers
+            .iter()
+            .filter(|(id, _)| ping.missing.contains(id));
         let found = missing.filter_map(|(id, peer)| Some((*id, peer.confirmed()?.to_string())));
         found.collect()
     }
@@ -202,7 +209,11 @@ impl AddressBook {
     /// Handles a reply from `target`. `from` is `None` if the sender belongs to another cluster.
     pub(crate) fn handle_pong(&mut self, now: u64, from: Option<MemberId>, target: &str) {
         let mut has_failed = false;
-        for (id, peer) in self.peers.iter_mut().filter(|it| it.1.recorded().is_some()) {
+        for (id, peer) in self
+            .peers
+            .iter_mut()
+            .filter(|(_, peer)| peer.recorded().is_some())
+        {
             if Some(*id) == from {
                 peer.report(target);
                 peer.confirm(target);
@@ -247,7 +258,10 @@ impl AddressBook {
 
     fn limit_guests(&mut self) {
         loop {
-            let guests = self.peers.iter().filter(|it| it.1.recorded().is_none());
+            let guests = self
+                .peers
+                .iter()
+                .filter(|(_, peer)| peer.recorded().is_none());
             let oldest = guests.clone().min_by_key(|(_, peer)| peer.last_contact);
             match oldest.filter(|_| guests.count() > GUESTS_MAX) {
                 Some((&id, _)) => drop(self.peers.remove(&id)),

@@ -58,7 +58,12 @@ impl Peer {
 
     /// Returns the best address at which the replica responds.
     pub(super) fn confirmed(&self) -> Option<&Arc<str>> {
-        Some(&self.candidates().find(|it| it.is_confirmed())?.address)
+        Some(
+            &self
+                .candidates()
+                .find(|candidate| candidate.is_confirmed())?
+                .address,
+        )
     }
 
     /// Returns the address to send messages to. If all have failed, that is the one that last
@@ -94,7 +99,9 @@ impl Peer {
 
     /// Stores a reported address, unless the previous one still works. Returns whether it is new.
     pub(super) fn report(&mut self, address: &str) -> bool {
-        let is_known = self.candidates().any(|it| *it.address == *address);
+        let is_known = self
+            .candidates()
+            .any(|candidate| *candidate.address == *address);
         let is_new = !is_known && !self.reported.as_ref().is_some_and(Candidate::is_confirmed);
         if is_new {
             self.reported = Some(Candidate::new(address));
@@ -117,7 +124,9 @@ impl Peer {
     /// Records that the replica is not at `address`. Returns whether the state has changed.
     pub(super) fn fail(&mut self, address: &str) -> bool {
         let candidate = self.candidate(address);
-        candidate.is_some_and(|it| std::mem::replace(&mut it.state, State::Failed) != State::Failed)
+        candidate.is_some_and(|candidate| {
+            std::mem::replace(&mut candidate.state, State::Failed) != State::Failed
+        })
     }
 
     /// Returns the addresses to ping now. An address is tested only after all preferred ones have
@@ -138,7 +147,8 @@ impl Peer {
     }
 
     fn candidate(&mut self, address: &str) -> Option<&mut Candidate> {
-        self.candidates_mut().find(|it| *it.address == *address)
+        self.candidates_mut()
+            .find(|candidate| *candidate.address == *address)
     }
 
     fn candidates(&self) -> impl Iterator<Item = &Candidate> {
