@@ -209,7 +209,8 @@ impl Link {
     /// Stores a new connection. Senders may write to it after the next [`Link::take`].
     pub(crate) fn connected(&self, connection: Connection) {
         let mut state = self.state();
-        (state.dialing, state.dial_now) = (Weak::new(), false);
+        state.dialing = Weak::new();
+        state.dial_now = false;
         state.connection = Some(connection);
     }
 
@@ -217,7 +218,8 @@ impl Link {
     /// because their predecessors are lost. All other frames are kept.
     pub(crate) fn disconnected(&self) {
         let mut state = self.state();
-        (state.connection, state.is_direct) = (None, false);
+        state.connection = None;
+        state.is_direct = false;
         state.discard(|frame| frame.pipelined || frame.is_connection_bound);
     }
 
@@ -262,7 +264,8 @@ impl State {
 fn write_now(connection: Option<&mut Connection>, frame: &mut Frame) -> io::Result<()> {
     let Connection { stream, session } = connection.ok_or(ErrorKind::NotConnected)?;
     if let Some(session) = session {
-        (frame.bytes, frame.is_connection_bound) = (session.seal(&frame.bytes), true);
+        frame.bytes = session.seal(&frame.bytes);
+        frame.is_connection_bound = true;
     }
     let count = stream.try_write(&[IoSlice::new(&frame.bytes)])?;
     frame.is_connection_bound |= count > 0;

@@ -89,7 +89,8 @@ impl Restoration {
 
     /// Continues the log and the time of a replayed state.
     pub fn after<M: RawStateMachine>(mut self, replay: &Replay<M>) -> Self {
-        (self.begin, self.time) = (replay.restored_position(), replay.time());
+        self.begin = replay.restored_position();
+        self.time = replay.time();
         self
     }
 

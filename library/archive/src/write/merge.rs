@@ -70,7 +70,8 @@ impl Merger<'_> {
             });
             if !continues || bytes >= MERGED_BYTES {
                 self.replace(&batch)?;
-                (batch, bytes) = (Vec::new(), 0);
+                batch = Vec::new();
+                bytes = 0;
             }
             bytes += segment.entries.iter().map(Entry::bytes).sum::<usize>();
             batch.push(segment);

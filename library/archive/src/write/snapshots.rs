@@ -123,7 +123,9 @@ impl Snapshots {
             job.bucket.create(&name.path(timeline), &manifest)?;
             job.progress.finished(Work::Snapshot, None);
             self.published = Some((name, manifest.position.index));
-            (self.newest, self.next, self.failed) = (Some(name), Next::NotStarted, None);
+            self.newest = Some(name);
+            self.next = Next::NotStarted;
+            self.failed = None;
         }
         Ok(())
     }

@@ -149,8 +149,10 @@ impl Progress {
     pub fn leads(&self, now: u64) {
         let mut known = self.known();
         if known.fresh_at.is_none() {
-            (known.missing_since, known.error) = (None, None);
-            (known.fresh_at, known.complete_until) = (Some(Instant::now()), now);
+            known.missing_since = None;
+            known.error = None;
+            known.fresh_at = Some(Instant::now());
+            known.complete_until = now;
         }
     }
 
@@ -167,7 +169,8 @@ impl Progress {
     /// instant at which `now` was read.
     pub fn is_up_to_date(&self, now: u64, at: Instant) {
         let mut known = self.known();
-        (known.fresh_at, known.error) = (Some(at), None);
+        known.fresh_at = Some(at);
+        known.error = None;
         known.complete_until = known.complete_until.max(now);
     }
 

@@ -49,7 +49,8 @@ impl Backlog {
 
     /// Starts a measurement, because the idle state machine has received work.
     pub(crate) fn start_window(&mut self, now: Now) {
-        (self.window_start, self.window_entries) = (now.monotonic, 0);
+        self.window_start = now.monotonic;
+        self.window_entries = 0;
     }
 
     /// Records that `entries` were applied, how many committed entries remain, and whether the

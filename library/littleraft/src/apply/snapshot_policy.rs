@@ -68,7 +68,8 @@ impl SnapshotPolicy {
     }
 
     pub(super) fn installed(&mut self, position: LogId) {
-        (self.new_entries, self.new_bytes) = (0, 0);
+        self.new_entries = 0;
+        self.new_bytes = 0;
         self.set_newest(position);
     }
 
@@ -109,7 +110,8 @@ impl SnapshotPolicy {
         state: &Replicated<M>,
         done: impl FnOnce(Result<LogId, StorageError>) + Send + 'static,
     ) {
-        (self.new_entries, self.new_bytes) = (0, 0);
+        self.new_entries = 0;
+        self.new_bytes = 0;
         let base = state.base();
         let position = base.position;
         let files = self.files.clone();

@@ -57,7 +57,8 @@ impl SyncPolicy {
     }
 
     pub(super) fn installed(&mut self, index: u64) {
-        (self.new_entries, self.new_bytes) = (0, 0);
+        self.new_entries = 0;
+        self.new_bytes = 0;
         self.durable = index;
         self.received = Some(index);
     }
@@ -83,7 +84,8 @@ impl SyncPolicy {
             return Ok(());
         }
         self.unsynced_bytes += self.new_bytes;
-        (self.new_entries, self.new_bytes) = (0, 0);
+        self.new_entries = 0;
+        self.new_bytes = 0;
         if self.read_lag(state) >= tail_entries.min(UNSYNCED_ENTRIES_MAX)
             || self.unsynced_bytes >= tail_bytes.min(UNSYNCED_BYTES_MAX)
             || self.unsynced_bytes > free_bytes.unwrap_or(u64::MAX) / 2

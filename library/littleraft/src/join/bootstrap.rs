@@ -104,7 +104,8 @@ impl Joiner {
     /// Gives an idle replica its initial members.
     pub(crate) fn initialize(&mut self, members: Vec<Member>) {
         if self.is_idle() {
-            (self.bootstrap.members, self.bootstrap.is_adopted) = (members, false);
+            self.bootstrap.members = members;
+            self.bootstrap.is_adopted = false;
         }
     }
 
@@ -165,7 +166,8 @@ impl Joiner {
                 .iter()
                 .all(|member| is_valid_address(&member.address));
         if is_acceptable {
-            (self.bootstrap.members, self.bootstrap.is_adopted) = (members.clone(), true);
+            self.bootstrap.members = members.clone();
+            self.bootstrap.is_adopted = true;
         }
         is_acceptable
     }

@@ -304,7 +304,8 @@ impl<R: Send + 'static> Proposals<R> {
     /// Resets the backoff and the window, which only applied to the previous leader. Its attempts
     /// are only repeated once the new leader has [committed](Self::committed) an entry.
     pub(crate) fn reset_backoff(&mut self) {
-        (self.retry_at, self.window) = (0, usize::MAX);
+        self.retry_at = 0;
+        self.window = usize::MAX;
     }
 
     /// Requeues the commands of the attempt at `first_lost` and all later attempts. These attempts

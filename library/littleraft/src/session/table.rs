@@ -130,7 +130,8 @@ impl Sessions {
         self.by_use.insert(index, session);
         known.used = index;
         let (count, bytes) = known.settle(request_id.settled);
-        (self.count, self.bytes) = (self.count - count, self.bytes - bytes);
+        self.count -= count;
+        self.bytes -= bytes;
         // `u64::MAX` has no successor, so it could never be settled.
         if number < known.settled || number == u64::MAX {
             return Err(ProposeError::ResponseDiscarded { number });
@@ -152,13 +153,15 @@ impl Sessions {
         let known = self.by_id.get_mut(&request_id.session);
         let known = known.expect("session should exist after `attempt`");
         let answered = CachedResponse { checksum, response };
-        (self.count, self.bytes) = (self.count + 1, self.bytes + answered.bytes());
+        self.count += 1;
+        self.bytes += answered.bytes();
         known.answered.insert(request_id.number, answered);
         if let Some(&first) = known.answered.keys().next()
             && known.answered.len() > ANSWERED_MAX
         {
             let (count, bytes) = known.settle(first + 1);
-            (self.count, self.bytes) = (self.count - count, self.bytes - bytes);
+            self.count -= count;
+            self.bytes -= bytes;
         }
         while self.count > TOTAL_MAX {
             self.forget_oldest();

@@ -29,7 +29,8 @@ impl Connections {
             .reported_at
             .is_none_or(|at| now >= at + REPORT_INTERVAL);
         if is_due {
-            (peer.reported_at, peer.is_reported) = (Some(now), true);
+            peer.reported_at = Some(now);
+            peer.is_reported = true;
         }
         is_due
     }

@@ -13,23 +13,24 @@ const PERIOD: Duration = Duration::from_secs(60);
 pub(crate) struct LatencyTracker {
     /// The round-trip time to each follower, if this replica is the leader.
     pub(crate) round_trips: BTreeMap<ReplicaId, Duration>,
-    /// The maximum fsync latency in the current and the previous window, and the start time of the
-    /// current window.
-    flushes: (Duration, Duration, Option<Duration>),
+    /// The maximum fsync latency in the current window and in the previous one.
+    current_max: Duration,
+    previous_max: Duration,
+    window_start: Option<Duration>,
 }
 
 impl LatencyTracker {
-    pub(crate) fn flushed(&mut self, now: Duration, time: Duration) {
-        let (longest, before, started_at) = &mut self.flushes;
-        if now.saturating_sub(*started_at.get_or_insert(now)) >= PERIOD {
-            (*before, *longest, *started_at) = (*longest, Duration::ZERO, Some(now));
+    pub(crate) fn record_sync(&mut self, now: Duration, time: Duration) {
+        if now.saturating_sub(*self.window_start.get_or_insert(now)) >= PERIOD {
+            self.previous_max = std::mem::take(&mut self.current_max);
+            self.window_start = Some(now);
         }
-        *longest = time.max(*longest);
+        self.current_max = self.current_max.max(time);
     }
 
     /// Returns the maximum fsync latency during the last one to two minutes.
-    pub(crate) fn flush(&self) -> Duration {
-        self.flushes.0.max(self.flushes.1)
+    pub(crate) fn max_sync_latency(&self) -> Duration {
+        self.current_max.max(self.previous_max)
     }
 }
 
@@ -42,8 +43,8 @@ mod tests {
         let mut latency = LatencyTracker::default();
         let started_at = Duration::ZERO;
         let maxima = [(0, 300), (1, 2), (2, 2)].map(|(periods, millis)| {
-            latency.flushed(started_at + periods * PERIOD, Duration::from_millis(millis));
-            latency.flush().as_millis()
+            latency.record_sync(started_at + periods * PERIOD, Duration::from_millis(millis));
+            latency.max_sync_latency().as_millis()
         });
         assert_eq!(maxima, [300, 300, 2]);
     }

@@ -126,7 +126,8 @@ impl SharedStatus {
                 }
                 _ => {}
             }
-            (status.cluster_id, status.members) = (cluster_id, members.into());
+            status.cluster_id = cluster_id;
+            status.members = members.into();
             if let Phase::Repairing(_, repair) = &mut inner.phase {
                 repair.waiting = Some(error.to_string());
             }
@@ -278,7 +279,7 @@ impl SharedStatus {
             Event::Synced(latency) => {
                 let mut inner = self.lock();
                 let now = inner.uptime();
-                inner.latency.flushed(now, *latency);
+                inner.latency.record_sync(now, *latency);
                 true
             }
             Event::RoundTrip(id, time) => {
@@ -469,7 +470,7 @@ impl Inner {
             committed: self.status.committed.max(applied),
             time: from_unix_nanos(self.host.monotonic().wrapping_add(self.time_ahead)),
             since_last_contact: self.since_last_contact(),
-            max_fsync_latency: self.latency.flush(),
+            max_fsync_latency: self.latency.max_sync_latency(),
             disconnected: self.connections.errors(&self.status.members),
             ..self.status.clone()
         };

@@ -194,7 +194,8 @@ impl AddressBook {
     ) -> Vec<(MemberId, String)> {
         if from != self.id {
             let peer = self.peers.entry(from).or_default();
-            (peer.last_contact, peer.is_caught_up) = (now, ping.is_caught_up);
+            peer.last_contact = now;
+            peer.is_caught_up = ping.is_caught_up;
             self.report(now, from, &ping.source);
             self.limit_guests();
         }

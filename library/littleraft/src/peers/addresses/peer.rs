@@ -94,7 +94,9 @@ impl Peer {
     /// Keeps only the current route, over which a removed member learns of its removal.
     pub(super) fn remove_from_members(&mut self) {
         self.reported = self.route().map(|address| Candidate::new(address));
-        (self.recorded, self.former, self.last_confirmed) = (None, None, None);
+        self.recorded = None;
+        self.former = None;
+        self.last_confirmed = None;
     }
 
     /// Stores a reported address, unless the previous one still works. Returns whether it is new.
@@ -112,12 +114,14 @@ impl Peer {
     /// Records that the replica has responded at `address`.
     pub(super) fn confirm(&mut self, address: &str) {
         if let Some(candidate) = self.candidate(address) {
-            (candidate.state, candidate.waiting_since) = (State::Confirmed, None);
+            candidate.state = State::Confirmed;
+            candidate.waiting_since = None;
             self.last_confirmed = Some(candidate.address.clone());
         }
         // The other candidates are no longer tested, so their state would become outdated.
         if self.recorded() == Some(address) {
-            (self.reported, self.former) = (None, None);
+            self.reported = None;
+            self.former = None;
         }
     }
 
