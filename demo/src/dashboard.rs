@@ -51,7 +51,9 @@ impl Peers for Replicas {
             };
         }
         let replicas = &mut frame.replicas;
-        replicas.retain(|one| one.part != MemberRole::None || one.condition != Condition::Down);
+        replicas.retain(|replica| {
+            replica.part != MemberRole::None || replica.condition != Condition::Down
+        });
     }
 }
 

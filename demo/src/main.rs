@@ -77,7 +77,7 @@ async fn run(has_tour: bool, keeps_running: bool) -> Result<(), DemoError> {
         biased;
         () = interrupted => Ok(()),
         result = dashboard::serve(listener, &cluster) => result,
-        result = play(&cluster, has_tour, keeps_running) => result,
+        result = run_cluster(&cluster, has_tour, keeps_running) => result,
     };
     cluster.close();
     if result.is_err() {
@@ -86,7 +86,7 @@ async fn run(has_tour: bool, keeps_running: bool) -> Result<(), DemoError> {
     result
 }
 
-async fn play(
+async fn run_cluster(
     cluster: &Arc<Cluster>,
     has_tour: bool,
     keeps_running: bool,

@@ -158,7 +158,7 @@ pub(crate) struct Retention {
     /// Whether that tail is also retained for a state machine in memory.
     pub(crate) keeps_tail_before_snapshots: bool,
     /// See [`Config::catch_up_bytes`].
-    pub(crate) max_held_bytes: u64,
+    pub(crate) catch_up_bytes: u64,
 }
 
 impl Config {
@@ -169,7 +169,7 @@ impl Config {
             tail_entries: self.retained_entries.unwrap_or(default(10_000)),
             tail_bytes: self.retained_bytes.unwrap_or(default(64 << 20)),
             keeps_tail_before_snapshots: is_configured,
-            max_held_bytes: self.catch_up_bytes,
+            catch_up_bytes: self.catch_up_bytes,
         }
     }
 }

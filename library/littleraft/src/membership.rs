@@ -214,8 +214,8 @@ impl MemberChange {
     }
 
     /// Checks the change for errors that can be detected without contacting the leader. If
-    /// `are_hosts` is `true`, addresses must have the form `host:port`.
-    pub(crate) fn check(&self, are_hosts: bool) -> Result<(), MembersError> {
+    /// `has_hosts` is `true`, addresses must have the form `host:port`.
+    pub(crate) fn check(&self, has_hosts: bool) -> Result<(), MembersError> {
         let invalid = |text: &str| Err(MembersError::Invalid(text.into()));
         if self.changes.is_empty() {
             return invalid("the membership change is empty; specify at least one change");
@@ -236,7 +236,7 @@ impl MemberChange {
                 Change::Add(Member { address, .. }) | Change::SetAddress(_, address) => address,
                 _ => continue,
             };
-            if are_hosts && !is_host_and_port(address) {
+            if has_hosts && !is_host_and_port(address) {
                 return invalid(&format!(
                     "the address {address:?} is invalid; expected host:port"
                 ));
@@ -309,8 +309,8 @@ impl MemberRules {
         members: &mut [Member],
     ) -> Result<(), StartError> {
         for &id in &self.witnesses {
-            let named = members.iter_mut().find(|member| member.id == id);
-            named.ok_or_else(|| not_a_member(id))?.witness = true;
+            let witness = members.iter_mut().find(|member| member.id == id);
+            witness.ok_or_else(|| not_a_member(id))?.witness = true;
         }
         if members.iter().all(|member| member.witness) {
             return Err(StartError::Config(
@@ -353,7 +353,7 @@ fn is_host_and_port(address: &str) -> bool {
     let Some((host, port)) = address.rsplit_once(':') else {
         return false;
     };
-    let is_anywhere = ["0.0.0.0", "[::]"].contains(&host);
-    let is_host = !host.is_empty() && !host.contains(['/', '@', ' ']) && !is_anywhere;
+    let is_unspecified = ["0.0.0.0", "[::]"].contains(&host);
+    let is_host = !host.is_empty() && !host.contains(['/', '@', ' ']) && !is_unspecified;
     is_host && port.parse::<u16>().is_ok_and(|port| port > 0)
 }

@@ -74,11 +74,11 @@ impl<T, E> Pending<T, E> {
             if let Some(outcome) = self.slot.take_or(|| Wakeup::Thread(thread::current())) {
                 return Ok(outcome);
             }
-            let left = timeout.saturating_sub(started_at.elapsed());
-            if left.is_zero() {
+            let remaining = timeout.saturating_sub(started_at.elapsed());
+            if remaining.is_zero() {
                 return Err(self);
             }
-            thread::park_timeout(left);
+            thread::park_timeout(remaining);
         }
     }
 
@@ -368,18 +368,18 @@ mod tests {
     use crate::error::ProposeError;
 
     #[derive(Debug, PartialEq)]
-    struct Gone;
-    impl RequestError for Gone {
+    struct Dropped;
+    impl RequestError for Dropped {
         fn from_failure(_: Failure) -> Self {
-            Gone
+            Dropped
         }
     }
 
     #[test]
     fn dropped_answer_resolves_its_pending() {
-        let (answer, pending) = Responder::<u8, Gone>::new();
-        drop(answer);
-        assert_eq!(pending.wait(), Err(Gone));
+        let (responder, pending) = Responder::<u8, Dropped>::new();
+        drop(responder);
+        assert_eq!(pending.wait(), Err(Dropped));
     }
 
     #[test]
@@ -408,7 +408,7 @@ mod tests {
     #[test]
     fn expired_request_holds_its_permit_until_it_is_dropped() {
         let limit = Limit::new(1, 1);
-        let (responder, _pending) = Responder::<(), Gone>::with_permit(limit.acquire(0));
+        let (responder, _pending) = Responder::<(), Dropped>::with_permit(limit.acquire(0));
         responder.ticket().time_out(&Unavailable::NoLeader);
         assert!(limit.acquire(0).is_none());
         drop(responder);
@@ -429,29 +429,32 @@ mod tests {
 
     #[test]
     fn first_of_timeout_and_answer_wins() {
-        let (answer, pending) = Responder::<u8, Gone>::new();
-        let ticket = answer.ticket();
+        let (responder, pending) = Responder::<u8, Dropped>::new();
+        let ticket = responder.ticket();
         let waiting = thread::spawn(move || pending.wait());
         ticket.time_out(&Unavailable::NoLeader);
         ticket.time_out(&Unavailable::NoLeader);
-        assert_eq!(waiting.join().expect("thread should not panic"), Err(Gone));
+        assert_eq!(
+            waiting.join().expect("thread should not panic"),
+            Err(Dropped)
+        );
         assert!(ticket.is_over());
-        answer.send(Ok(7));
-        let (answer, pending) = Responder::<u8, Gone>::new();
-        let ticket = answer.ticket();
-        answer.send(Ok(7));
+        responder.send(Ok(7));
+        let (responder, pending) = Responder::<u8, Dropped>::new();
+        let ticket = responder.ticket();
+        responder.send(Ok(7));
         ticket.time_out(&Unavailable::NoLeader);
         assert_eq!(pending.wait(), Ok(7));
     }
 
     #[test]
     fn wait_timeout_returns_the_pending() {
-        let (answer, pending) = Responder::<u8, Gone>::new();
+        let (responder, pending) = Responder::<u8, Dropped>::new();
         let pending = pending
             .wait_timeout(Duration::from_millis(1))
             .expect_err("wait should time out");
         let waiting = thread::spawn(move || pending.wait());
-        answer.send(Ok(7));
+        responder.send(Ok(7));
         assert_eq!(waiting.join().expect("thread should not panic"), Ok(7));
     }
 
@@ -459,28 +462,30 @@ mod tests {
     #[test]
     fn no_lock_is_held_while_a_task_is_woken() {
         struct LockProbe {
-            pending: Mutex<Option<Pending<u8, Gone>>>,
-            saw: std::sync::mpsc::Sender<bool>,
+            pending: Mutex<Option<Pending<u8, Dropped>>>,
+            sender: std::sync::mpsc::Sender<bool>,
         }
         impl std::task::Wake for LockProbe {
             fn wake(self: Arc<Self>) {
                 let pending = self.pending.lock().expect("mutex should not be poisoned");
                 let is_ready = pending.as_ref().is_some_and(Pending::is_ready);
-                self.saw.send(is_ready).expect("receiver should be alive");
+                self.sender
+                    .send(is_ready)
+                    .expect("receiver should be alive");
             }
         }
-        let (saw, seen) = std::sync::mpsc::channel();
+        let (sender, receiver) = std::sync::mpsc::channel();
         let probe = Arc::new(LockProbe {
             pending: Mutex::new(None),
-            saw,
+            sender,
         });
         let waker = Waker::from(probe.clone());
-        let (answer, mut pending) = Responder::<u8, Gone>::new();
+        let (responder, mut pending) = Responder::<u8, Dropped>::new();
         let polled = Pin::new(&mut pending).poll(&mut Context::from_waker(&waker));
         assert!(polled.is_pending());
         *probe.pending.lock().expect("mutex should not be poisoned") = Some(pending);
-        thread::spawn(move || answer.send(Ok(1)));
-        let is_ready = seen.recv_timeout(Duration::from_secs(20));
+        thread::spawn(move || responder.send(Ok(1)));
+        let is_ready = receiver.recv_timeout(Duration::from_secs(20));
         assert_eq!(is_ready, Ok(true), "the waker should not block");
     }
 
@@ -492,11 +497,11 @@ mod tests {
                 panic!("executor has shut down");
             }
         }
-        let (answer, mut pending) = Responder::<u8, Gone>::new();
+        let (responder, mut pending) = Responder::<u8, Dropped>::new();
         let waker = Waker::from(Arc::new(Panics));
         let polled = Pin::new(&mut pending).poll(&mut Context::from_waker(&waker));
         assert!(polled.is_pending());
-        answer.send(Ok(7));
+        responder.send(Ok(7));
         assert_eq!(pending.wait(), Ok(7));
     }
 
@@ -512,9 +517,9 @@ mod tests {
         let count = Arc::new(Count::default());
         let waker = Waker::from(count.clone());
         let mut context = Context::from_waker(&waker);
-        let (answer, mut pending) = Responder::<u8, Gone>::new();
+        let (responder, mut pending) = Responder::<u8, Dropped>::new();
         assert!(Pin::new(&mut pending).poll(&mut context).is_pending());
-        answer.send(Ok(1));
+        responder.send(Ok(1));
         assert_eq!(count.0.load(Ordering::SeqCst), 1);
         assert_eq!(
             Pin::new(&mut pending).poll(&mut context),

@@ -16,22 +16,22 @@ use littleraft_net::{Handler, Options, Tcp};
 const ROUNDS: usize = 21;
 const TRIPS: u32 = 2000;
 
-/// Echoes every message. If `over` is set, also counts down the round trips and signals the last
+/// Echoes every message. If `done` is set, also counts down the round trips and signals the last
 /// one instead of echoing it.
 struct Player {
     tcp: OnceLock<Tcp>,
     peer: String,
-    over: Option<mpsc::SyncSender<()>>,
-    left: std::sync::atomic::AtomicU32,
+    done: Option<mpsc::SyncSender<()>>,
+    remaining: std::sync::atomic::AtomicU32,
 }
 
 impl Handler for Player {
     fn deliver(&self, message: Message) {
         use std::sync::atomic::Ordering::Relaxed;
-        if let Some(over) = &self.over
-            && self.left.fetch_sub(1, Relaxed) == 1
+        if let Some(done) = &self.done
+            && self.remaining.fetch_sub(1, Relaxed) == 1
         {
-            let _ = over.send(());
+            let _ = done.send(());
             return;
         }
         let Some(tcp) = self.tcp.get() else { return };
@@ -40,12 +40,12 @@ impl Handler for Player {
     fn unreachable(&self, _: &str, _: &std::io::Error) {}
 }
 
-fn player(peer: String, over: Option<mpsc::SyncSender<()>>) -> Arc<Player> {
+fn player(peer: String, done: Option<mpsc::SyncSender<()>>) -> Arc<Player> {
     Arc::new(Player {
         tcp: OnceLock::new(),
         peer,
-        over,
-        left: 0.into(),
+        done,
+        remaining: 0.into(),
     })
 }
 
@@ -74,8 +74,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let one = one?;
     let two = two?;
     let [first, second] = [&one, &two].map(|listener| listener.local_addr().to_string());
-    let (over, is_over) = mpsc::sync_channel(1);
-    let players = [player(second, Some(over)), player(first, None)];
+    let (done, is_done) = mpsc::sync_channel(1);
+    let players = [player(second, Some(done)), player(first, None)];
     for (listener, player) in [one, two].into_iter().zip(&players) {
         let tcp = listener.start(player.clone())?;
         let _ = player.tcp.set(tcp);
@@ -96,23 +96,23 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut message_times = Vec::new();
     let mut bytes = [0; 64];
     for _ in 0..ROUNDS {
-        let begin = Instant::now();
+        let start = Instant::now();
         for _ in 0..TRIPS {
             raw.write_all(&bytes)?;
             raw.read_exact(&mut bytes)?;
         }
-        raw_times.push(begin.elapsed());
+        raw_times.push(start.elapsed());
         players[0]
-            .left
+            .remaining
             .store(TRIPS, std::sync::atomic::Ordering::Relaxed);
-        let begin = Instant::now();
+        let start = Instant::now();
         players[0]
             .tcp
             .get()
             .ok_or("not started")?
             .send(&players[0].peer, &message);
-        is_over.recv_timeout(Duration::from_secs(30))?;
-        message_times.push(begin.elapsed());
+        is_done.recv_timeout(Duration::from_secs(30))?;
+        message_times.push(start.elapsed());
     }
     let raw = median(raw_times);
     let message = median(message_times);

@@ -16,7 +16,7 @@ use crate::stream::Stream;
 
 /// The delay after an error. The likely cause is file descriptor exhaustion, during which the
 /// listener remains readable.
-const ERROR_PAUSE: Duration = Duration::from_millis(50);
+const ERROR_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Accepts connections and closes idle links, until the endpoint is stopped.
 pub(crate) fn run(listeners: &[TcpListener], shared: &Arc<Shared>) {
@@ -28,7 +28,7 @@ pub(crate) fn run(listeners: &[TcpListener], shared: &Arc<Shared>) {
             shared.close_idle();
         }
         if accept_any(listeners, shared, sweep_interval).is_err() {
-            let _ = shared.acceptor.wait([], ERROR_PAUSE);
+            let _ = shared.acceptor.wait([], ERROR_BACKOFF);
         }
     }
 }

@@ -185,7 +185,7 @@ impl Endpoint {
             let peers = shared.peers.write().unwrap_or_else(PoisonError::into_inner);
             shared.stopping.store(true, Ordering::Release);
             for peer in peers.values() {
-                peer.each(Link::stop);
+                peer.for_each_link(Link::stop);
             }
         }
         shared.acceptor.wake();

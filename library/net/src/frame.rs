@@ -26,10 +26,10 @@ pub(crate) fn keepalive() -> Bytes {
     frame(0, |_| {})
 }
 
-fn frame(payload_bytes: usize, put: impl FnOnce(&mut BytesMut)) -> Bytes {
+fn frame(payload_bytes: usize, write_payload: impl FnOnce(&mut BytesMut)) -> Bytes {
     let mut out = BytesMut::with_capacity(HEADER_BYTES + payload_bytes);
     out.resize(HEADER_BYTES, 0);
-    put(&mut out);
+    write_payload(&mut out);
     let length =
         u32::try_from(out.len() - HEADER_BYTES).expect("payload should be smaller than 4 GiB");
     out[..4].copy_from_slice(&length.to_le_bytes());
@@ -112,9 +112,9 @@ impl<R: Read> Frames<R> {
             if filled == buffer.len() {
                 return Ok(true);
             }
-            let earned = Duration::from_secs_f64(filled as f64 / MIN_BYTES_PER_SECOND);
+            let allowance = Duration::from_secs_f64(filled as f64 / MIN_BYTES_PER_SECOND);
             let elapsed = self.started_at.map(|start| start.elapsed());
-            if elapsed.unwrap_or_default() > self.timeout + earned {
+            if elapsed.unwrap_or_default() > self.timeout + allowance {
                 return Err(Reason::TooSlow);
             }
         }

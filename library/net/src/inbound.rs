@@ -28,8 +28,10 @@ struct Connection {
 impl Inbound {
     /// Registers a new connection, unless there are too many handshakes or `limit` connections.
     pub(crate) fn admit(&self, stream: &Arc<Stream>, limit: usize) -> Result<(), Reason> {
-        let mut connections = self.open();
-        let handshakes = connections.iter().filter(|one| one.greeting.is_none());
+        let mut connections = self.live_connections();
+        let handshakes = connections
+            .iter()
+            .filter(|connection| connection.greeting.is_none());
         if handshakes.count() >= MAX_HANDSHAKES || connections.len() >= limit {
             return Err(Reason::TooManyConnections);
         }
@@ -43,7 +45,7 @@ impl Inbound {
     /// Records the greeting on `stream`, and closes the older connections with the same greeting.
     /// Their dialer has abandoned them, because it uses one connection for each address and class.
     pub(crate) fn greeted(&self, stream: &Stream, greeting: Greeting) {
-        for connection in self.open().iter_mut() {
+        for connection in self.live_connections().iter_mut() {
             if ptr::eq(connection.stream.as_ptr(), stream) {
                 connection.greeting = Some(greeting);
                 return;
@@ -57,19 +59,22 @@ impl Inbound {
     /// Returns whether `peer` has an inbound connection. One for snapshots does not count, because
     /// the peer may have abandoned it without replacing it.
     pub(crate) fn has_connection_from(&self, peer: EndpointId) -> bool {
-        let connections = self.open();
-        let mut greetings = connections.iter().filter_map(|one| one.greeting);
-        greetings.any(|one| one.endpoint == peer && one.class != MessageClass::Snapshot)
+        let connections = self.live_connections();
+        let mut greetings = connections
+            .iter()
+            .filter_map(|connection| connection.greeting);
+        greetings
+            .any(|greeting| greeting.endpoint == peer && greeting.class != MessageClass::Snapshot)
     }
 
     pub(crate) fn close_all(&self) {
-        self.open().iter().for_each(Connection::close);
+        self.live_connections().iter().for_each(Connection::close);
     }
 
     /// Returns the connections whose reader thread is still running.
-    fn open(&self) -> MutexGuard<'_, Vec<Connection>> {
+    fn live_connections(&self) -> MutexGuard<'_, Vec<Connection>> {
         let mut connections = lock(&self.connections);
-        connections.retain(|one| one.stream.strong_count() > 0);
+        connections.retain(|connection| connection.stream.strong_count() > 0);
         connections
     }
 }

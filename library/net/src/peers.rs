@@ -27,7 +27,7 @@ impl Peer {
         &self.links[class as usize]
     }
 
-    pub(crate) fn each(&self, action: impl Fn(&Link)) {
+    pub(crate) fn for_each_link(&self, action: impl Fn(&Link)) {
         self.links.iter().for_each(|link| action(link));
     }
 }
@@ -66,7 +66,7 @@ impl Shared {
         peers.retain(|_, peer| {
             let is_idle = peer.idle_sweeps.fetch_add(1, Ordering::Relaxed) >= SWEEPS;
             if is_idle {
-                peer.each(Link::stop);
+                peer.for_each_link(Link::stop);
             }
             !is_idle
         });
@@ -75,7 +75,9 @@ impl Shared {
     /// Lets all disconnected links skip their backoff, because an endpoint has started or stopped.
     pub(crate) fn dial_now(&self) {
         let peers = self.peers();
-        peers.values().for_each(|peer| peer.each(Link::dial_now));
+        peers
+            .values()
+            .for_each(|peer| peer.for_each_link(Link::dial_now));
     }
 
     fn add_peer(&self, address: &str) -> io::Result<()> {
@@ -101,8 +103,10 @@ impl Shared {
         if link.has_writer.swap(true, Ordering::Relaxed) {
             return Ok(());
         }
-        let own = Arc::clone(link);
-        self.spawn("little-raft-write", move |shared| writer::run(&own, shared))
-            .inspect_err(|_| link.has_writer.store(false, Ordering::Relaxed))
+        let thread_link = Arc::clone(link);
+        self.spawn("little-raft-write", move |shared| {
+            writer::run(&thread_link, shared)
+        })
+        .inspect_err(|_| link.has_writer.store(false, Ordering::Relaxed))
     }
 }

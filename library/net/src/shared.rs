@@ -96,16 +96,16 @@ impl Shared {
     }
 
     fn should_report(&self, rejection: &Rejection) -> bool {
-        const QUIET: Duration = Duration::from_secs(10);
-        const REMEMBERED: usize = 32;
+        const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+        const REPORTED_MAX: usize = 32;
         let mut reported = lock(&self.reported);
-        reported.retain(|(when, _)| when.elapsed() < QUIET);
-        let known = |(_, old): &(Instant, Rejection)| {
+        reported.retain(|(when, _)| when.elapsed() < REPORT_INTERVAL);
+        let is_duplicate = |(_, old): &(Instant, Rejection)| {
             // A dialer uses a new source port each time.
             let is_same_peer = old.side == Side::Accepting || old.address == rejection.address;
             is_same_peer && (old.side, &old.reason) == (rejection.side, &rejection.reason)
         };
-        if reported.iter().any(known) || reported.len() == REMEMBERED {
+        if reported.iter().any(is_duplicate) || reported.len() == REPORTED_MAX {
             return false;
         }
         reported.push((Instant::now(), rejection.clone()));

@@ -106,12 +106,12 @@ impl Stream {
     /// Waits until the socket is ready.
     fn wait(&self, flags: PollFlags) -> io::Result<()> {
         while !self.is_shut_down.load(Ordering::Acquire) {
-            let left = lock(&self.deadline).saturating_duration_since(Instant::now());
-            if left.is_zero() {
+            let remaining = lock(&self.deadline).saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 return Err(ErrorKind::TimedOut.into());
             }
             let mut sockets = [PollFd::new(&self.socket, flags)];
-            poll(&mut sockets, left.min(SHUTDOWN_CHECK_INTERVAL))?;
+            poll(&mut sockets, remaining.min(SHUTDOWN_CHECK_INTERVAL))?;
             if !sockets[0].revents().is_empty() {
                 return Ok(());
             }

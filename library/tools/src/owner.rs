@@ -17,7 +17,7 @@ pub fn preserve_owner<T, E: From<io::Error>>(
     #[cfg(unix)]
     if let Some(tree) = unix::Tree::of(dir) {
         let result = work();
-        let changed = tree.take_from_root();
+        let changed = tree.restore_owner();
         return result.and_then(|value| Ok(changed.map(|()| value)?));
     }
     let _ = dir;
@@ -54,13 +54,13 @@ mod unix {
             })
         }
 
-        pub fn take_from_root(&self) -> io::Result<()> {
-            self.take(&self.top)?;
-            self.take(&self.member_file)
+        pub fn restore_owner(&self) -> io::Result<()> {
+            self.chown(&self.top)?;
+            self.chown(&self.member_file)
         }
 
         /// Follows no links, because the owner could point them at files outside the tree.
-        fn take(&self, path: &Path) -> io::Result<()> {
+        fn chown(&self, path: &Path) -> io::Result<()> {
             let file = match path.symlink_metadata() {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
                 file => file?,
@@ -69,7 +69,7 @@ mod unix {
                 return Ok(());
             }
             if file.is_dir() {
-                fs::read_dir(path)?.try_for_each(|entry| self.take(&entry?.path()))?;
+                fs::read_dir(path)?.try_for_each(|entry| self.chown(&entry?.path()))?;
             }
             if file.uid() != 0 {
                 return Ok(());

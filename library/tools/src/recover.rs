@@ -114,7 +114,7 @@ pub struct Recovered {
 ///
 /// Fails if the directory contains no replica, the replica is running, or its log is corrupt.
 pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> {
-    Ok(LockedDirectory::read(RecoveryEnv::here(), dir.as_ref())?.survivor)
+    Ok(LockedDirectory::read(RecoveryEnv::real(), dir.as_ref())?.survivor)
 }
 
 /// Recovers a cluster that has permanently lost its majority, by making the stopped replica in
@@ -133,7 +133,7 @@ pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> 
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../littleraft/doc/three.rs"));
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let base = std::env::temp_dir().join(format!("recover-{}", std::process::id()));
-/// # let _of_a_run_that_failed = std::fs::remove_dir_all(&base);
+/// # let _ = std::fs::remove_dir_all(&base);
 /// # let dir = base.join("2");
 /// # let hub = MemoryCluster::new();
 /// # let start = |id: u64| {
@@ -167,7 +167,7 @@ pub fn recover_cluster(
     dir: impl AsRef<Path>,
     recovery: &Recovery,
 ) -> Result<Recovered, RecoverError> {
-    recover_cluster_in(RecoveryEnv::here(), dir.as_ref(), recovery)
+    recover_cluster_in(RecoveryEnv::real(), dir.as_ref(), recovery)
 }
 
 /// The disk, clock and randomness for a recovery or a restore. The simulator supplies its own.
@@ -184,7 +184,7 @@ pub struct RecoveryEnv {
 littleraft_core::impl_debug!(RecoveryEnv { wall, random });
 
 impl RecoveryEnv {
-    pub(crate) fn here() -> Self {
+    pub(crate) fn real() -> Self {
         Self {
             disk: Arc::new(RealDisk),
             wall: RealHost.now().wall,
@@ -204,17 +204,17 @@ pub fn recover_cluster_in(
     dir: &Path,
     recovery: &Recovery,
 ) -> Result<Recovered, RecoverError> {
-    let found = LockedDirectory::read(env, dir)?;
-    let own = found.own()?;
-    if found.is_alone() {
-        return found.confirm(own);
+    let directory = LockedDirectory::read(env, dir)?;
+    let own = directory.own_member()?;
+    if directory.is_alone() {
+        return directory.confirm(own);
     }
-    if found.survivor.last.index == 0 {
+    if directory.survivor.last.index == 0 {
         // The replica has not even received the initial state.
         return Err(RecoverError::NoReplica { dir: dir.into() });
     }
-    found.check_machine(recovery)?;
-    found.rewrite(own, recovery)
+    directory.check_machine(recovery)?;
+    directory.rewrite(own, recovery)
 }
 
 /// A locked data directory and its contents.
@@ -272,7 +272,7 @@ impl LockedDirectory {
         })
     }
 
-    fn own(&self) -> Result<Member, RecoverError> {
+    fn own_member(&self) -> Result<Member, RecoverError> {
         let id = self.survivor.replica;
         let membership = &self.survivor.membership;
         match membership.member(id) {
@@ -322,7 +322,7 @@ impl LockedDirectory {
     /// runs before anything is modified.
     fn check_machine(&self, recovery: &Recovery) -> Result<(), RecoverError> {
         let begins_at = self.restored.base.position;
-        let is_in_log = |at: LogId| has(&self.restored, at) || self.survivor.last == at;
+        let is_in_log = |at: LogId| contains(&self.restored, at) || self.survivor.last == at;
         // At startup, the state machine's state is replaced only by a snapshot that is newer than
         // that state.
         let is_replaced = |at: LogId| {
@@ -349,9 +349,9 @@ impl LockedDirectory {
     fn rewrite(self, own: Member, recovery: &Recovery) -> Result<Recovered, RecoverError> {
         // The id is random so that two survivors that are both recovered by mistake do not form a
         // single cluster.
-        let drawn = recovery.cluster_id.unwrap_or(self.env.random).max(1);
-        let is_other = drawn != self.survivor.cluster;
-        let cluster = if is_other { drawn } else { !drawn };
+        let candidate = recovery.cluster_id.unwrap_or(self.env.random).max(1);
+        let is_new = candidate != self.survivor.cluster;
+        let cluster = if is_new { candidate } else { !candidate };
         let membership = Membership {
             version: self.survivor.membership.version + 1,
             members: vec![own.clone()],
@@ -359,7 +359,7 @@ impl LockedDirectory {
             settings_hash: recovered_hash(cluster),
             ..self.survivor.membership
         };
-        let write = self.alone(&membership, recovery);
+        let write = self.recovery_write(&membership, recovery);
         let identity = Identity {
             cluster,
             ..self.log.identity()
@@ -374,7 +374,7 @@ impl LockedDirectory {
 
     /// Returns the write that the replica would make if it won a new term alone and committed
     /// `membership`.
-    fn alone(&self, membership: &Membership, recovery: &Recovery) -> Write {
+    fn recovery_write(&self, membership: &Membership, recovery: &Recovery) -> Write {
         let term = self.survivor.term + 1;
         let newest = self.restored.tail.last().map_or(0, |entry| entry.time);
         let time = newest.max(self.env.wall);
@@ -408,14 +408,14 @@ fn recovered_hash(cluster: u64) -> u64 {
 }
 
 /// Returns whether the log contains the entry at `at`, or starts right after it.
-fn has(log: &Restored, at: LogId) -> bool {
+fn contains(log: &Restored, at: LogId) -> bool {
     log.term_at(at.index) == Some(at.term)
 }
 
 /// Returns whether a snapshot at `at` is ahead of the log or conflicts with the log. Either case
 /// occurs if the snapshot was fully received but the log has not been reset to the snapshot yet.
 fn is_ahead(log: &Restored, at: LogId) -> bool {
-    at.index >= log.base.position.index && !has(log, at)
+    at.index >= log.base.position.index && !contains(log, at)
 }
 
 /// Returns the newest intact snapshot. Corrupt snapshots are normally skipped, as they are at
@@ -428,10 +428,13 @@ fn newest_snapshot(
     let newest = snapshots.newest(LogId::default())?;
     newest.unreadable.map_or(Ok(()), Err)?;
     let found = newest.snapshot.map(|snapshot| snapshot.base().clone());
-    let best = found.as_ref().map_or(0, |base| base.position.index);
-    let passed_over = snapshots.list()?.into_iter().filter(|at| at.index > best);
+    let newest_index = found.as_ref().map_or(0, |base| base.position.index);
+    let skipped = snapshots
+        .list()?
+        .into_iter()
+        .filter(|at| at.index > newest_index);
     match newest.corrupt.into_iter().next() {
-        Some(corruption) if passed_over.into_iter().any(|at| is_ahead(log, at)) => {
+        Some(corruption) if skipped.into_iter().any(|at| is_ahead(log, at)) => {
             Err(RecoverError::Corrupt(corruption.to_string()))
         }
         _ => Ok(found),

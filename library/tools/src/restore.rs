@@ -155,7 +155,7 @@ impl Restoration {
 
     /// Returns the write that starts the log after the restored state, in a term that never had a
     /// leader. Its entry counts as committed, because no replica without it can be elected.
-    fn beginning(&self) -> Write {
+    fn first_write(&self) -> Write {
         let (kind, payload) = match &self.first_command {
             Some(command) => (EntryKind::Command, command.clone()),
             None => (EntryKind::Noop, Bytes::new()),
@@ -215,7 +215,7 @@ pub fn restore_cluster(
     dir: impl AsRef<Path>,
     restoration: &Restoration,
 ) -> Result<u64, RecoverError> {
-    restore_cluster_in(&RecoveryEnv::here(), dir.as_ref(), restoration)
+    restore_cluster_in(&RecoveryEnv::real(), dir.as_ref(), restoration)
 }
 
 /// Like [`restore_cluster`], but with a custom environment.
@@ -229,7 +229,7 @@ pub fn restore_cluster_in(
     dir: &Path,
     restoration: &Restoration,
 ) -> Result<u64, RecoverError> {
-    make(env, dir, restoration)?.append(&restoration.beginning())?;
+    create_storage(env, dir, restoration)?.append(&restoration.first_write())?;
     Ok(restoration.cluster())
 }
 
@@ -266,7 +266,7 @@ pub(crate) fn restore_view(
 ) -> Result<u64, RecoverError> {
     let sessions = restoration.sessions().to_bytes();
     let mut snapshot = FullSnapshot { sessions, view };
-    let mut storage = make(&RecoveryEnv::here(), dir, restoration)?;
+    let mut storage = create_storage(&RecoveryEnv::real(), dir, restoration)?;
     let base = restoration.base();
     if let Some(stager) = stager {
         let mut placeholder =
@@ -275,7 +275,7 @@ pub(crate) fn restore_view(
     } else {
         storage.files.save(&base, &mut snapshot)?;
     }
-    storage.append(&restoration.beginning())?;
+    storage.append(&restoration.first_write())?;
     Ok(restoration.cluster())
 }
 
@@ -302,7 +302,11 @@ fn stage_view(
 }
 
 /// Creates a directory with an empty log, and without a cluster.
-fn make(env: &RecoveryEnv, dir: &Path, restoration: &Restoration) -> Result<Storage, RecoverError> {
+fn create_storage(
+    env: &RecoveryEnv,
+    dir: &Path,
+    restoration: &Restoration,
+) -> Result<Storage, RecoverError> {
     let replica = restoration.replica;
     if !restoration.is_member() {
         let dir = dir.into();

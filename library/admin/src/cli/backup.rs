@@ -26,8 +26,8 @@ pub(super) async fn save(client: &Client, path: &Path, output: Output) -> Result
         return Err(io::Error::new(io::ErrorKind::InvalidInput, text).into());
     }
     let dir = path::absolute(path)?.with_file_name("");
-    let scratch = WorkDir::temporary(&dir)?;
-    let mut file = NamedTempFile::new_in(scratch.path())?;
+    let work_dir = WorkDir::temporary(&dir)?;
+    let mut file = NamedTempFile::new_in(work_dir.path())?;
     download(client, &mut file).await?;
     file.as_file().sync_all()?;
     let backup = verify(file.path()).map_err(unusable(path))?;

@@ -113,10 +113,12 @@ impl Target {
 /// Fails if the endpoints belong to several running clusters, because a command could otherwise
 /// change or back up the wrong one.
 fn check_one_cluster(endpoints: &[Endpoint]) -> Result<(), Error> {
-    let mut running = endpoints.iter().filter(|one| one.report.leader.is_some());
+    let mut running = endpoints
+        .iter()
+        .filter(|endpoint| endpoint.report.leader.is_some());
     let first = running.next();
-    let other =
-        first.and_then(|first| running.find(|one| one.report.cluster != first.report.cluster));
+    let other = first
+        .and_then(|first| running.find(|endpoint| endpoint.report.cluster != first.report.cluster));
     match first.zip(other) {
         Some((first, other)) => Err(Error::SeveralClusters(
             first.address.clone(),

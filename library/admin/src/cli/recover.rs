@@ -92,7 +92,7 @@ pub fn describe_survivor(
         ..
     } = survivor;
     let replica = format_id(*replica);
-    let snapshot = survivor.snapshot.map(place);
+    let snapshot = survivor.snapshot.map(describe_position);
     let snapshot = snapshot.unwrap_or_else(|| "none".into());
     let torn = if survivor.is_torn {
         ", followed by a torn write that was never acknowledged"
@@ -110,16 +110,16 @@ pub fn describe_survivor(
            snapshot:   {snapshot}\n  \
            members:    {}\n",
         dir.display(),
-        place(*last),
+        describe_position(*last),
         members.join("\n              "),
     )
 }
 
-/// Describes what `command` does if it is run with `--accept-data-loss`. `more` contains additional
+/// Describes what `command` does if it is run with `--accept-data-loss`. `extra_lines` contains additional
 /// list items, each of which ends with a newline.
-pub fn describe_consequences(survivor: &Survivor, command: &str, more: &str) -> String {
+pub fn describe_consequences(survivor: &Survivor, command: &str, extra_lines: &str) -> String {
     let last = survivor.last;
-    let unsure = match last.index - survivor.committed {
+    let uncommitted = match last.index - survivor.committed {
         0 => String::new(),
         1 => format!(
             "- entry {} may never have been committed, but will be applied\n",
@@ -134,13 +134,13 @@ pub fn describe_consequences(survivor: &Survivor, command: &str, more: &str) -> 
     format!(
         "{command} --accept-data-loss makes it the only member of a new cluster:\n\
          - entries on other members after {} are lost, even if they were acknowledged\n\
-         {unsure}{more}\
+         {uncommitted}{extra_lines}\
          - the other members cannot rejoin: stop them permanently, and move their data \
          directories aside before adding them again\n\
          If several members survived, recover only the one whose log ends with the highest term, \
          and then the highest index.\n\
          Nothing was changed yet.\n",
-        place(last),
+        describe_position(last),
     )
 }
 
@@ -151,7 +151,7 @@ pub fn describe_recovery(recovered: &Recovered) -> String {
     format!("recovered: replica {id} is the only member of cluster {cluster:x}\n{NEXT_STEPS}\n")
 }
 
-fn place(position: LogId) -> String {
+fn describe_position(position: LogId) -> String {
     format!("index {} of term {}", position.index, position.term)
 }
 

@@ -29,15 +29,17 @@ impl<R> Waiter<R> {
     ///
     /// Panics if the outcome is of a different kind, which means that the waiter was matched to the
     /// wrong entry.
-    pub(crate) fn end(self, index: u64, ended: ProposalResult<R>) {
-        match (self, ended) {
+    pub(crate) fn end(self, index: u64, result: ProposalResult<R>) {
+        match (self, result) {
             (waiter, Err(error)) => waiter.fail(error),
-            (Self::Response(answer), Ok(Outcome::Response(response))) => answer.send(Ok(response)),
-            (Self::Committed(answer), Ok(Outcome::Response(response))) => {
-                answer.send(Ok(Committed { response, index }));
+            (Self::Response(responder), Ok(Outcome::Response(response))) => {
+                responder.send(Ok(response))
             }
-            (Self::Session(answer), Ok(Outcome::Session(id))) => {
-                answer.send(Ok(Session::registered(id)))
+            (Self::Committed(responder), Ok(Outcome::Response(response))) => {
+                responder.send(Ok(Committed { response, index }));
+            }
+            (Self::Session(responder), Ok(Outcome::Session(id))) => {
+                responder.send(Ok(Session::registered(id)))
             }
             (_, Ok(_)) => panic!("waiter and outcome kinds do not match"),
         }
@@ -46,9 +48,9 @@ impl<R> Waiter<R> {
     /// Fails the request. No lock may be held during this call.
     pub(crate) fn fail(self, error: ProposeError) {
         match self {
-            Self::Response(answer) => answer.send(Err(error)),
-            Self::Committed(answer) => answer.send(Err(error)),
-            Self::Session(answer) => answer.send(Err(error)),
+            Self::Response(responder) => responder.send(Err(error)),
+            Self::Committed(responder) => responder.send(Err(error)),
+            Self::Session(responder) => responder.send(Err(error)),
         }
     }
 }

@@ -57,7 +57,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
             &joiner.data,
         ) {
             (Decision::Founded(first), _) => self
-                .found(&joiner, first, machine, storage)
+                .bootstrap(&joiner, first, machine, storage)
                 .map(Joined::Ready),
             (Decision::Admitted(_), Data::Unreplicated) => Err(StartError::ExistingState),
             (Decision::Admitted(admission), Data::StateOnly(_)) => {
@@ -228,7 +228,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
     }
 
     /// Creates the cluster with this first membership.
-    fn found(
+    fn bootstrap(
         &self,
         joiner: &Joiner,
         mut first: Membership,

@@ -44,7 +44,7 @@ pub(crate) struct Lifecycle<M: RawStateMachine> {
 impl<M: RawStateMachine> Lifecycle<M> {
     /// Runs the replica until it has stopped permanently and released all its resources.
     pub(crate) async fn run(mut self) {
-        let error = match catch_panic(self.live()).await {
+        let error = match catch_panic(self.run_and_repair()).await {
             Ok(Err(error)) => error,
             Err(panic) => StartError::Stopped(panic),
         };
@@ -69,7 +69,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
             .set(if is_removed { Ok(()) } else { Err(error) });
     }
 
-    async fn live(&mut self) -> Result<Infallible, StartError> {
+    async fn run_and_repair(&mut self) -> Result<Infallible, StartError> {
         let mut admission = None;
         // A failed start is repaired only once, so that a persistent error cannot cause a loop.
         let mut has_start_failed = false;

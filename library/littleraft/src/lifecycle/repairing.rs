@@ -28,9 +28,9 @@ impl<M: RawStateMachine> Lifecycle<M> {
         };
         let id = self.env.settings.id;
         let host = self.env.host.clone();
-        let abandon = |why: RepairError| {
-            if !matches!(why, RepairError::Alone) {
-                tracing::error!(%id, "cannot repair this member: {why}");
+        let abandon = |reason: RepairError| {
+            if !matches!(reason, RepairError::Alone) {
+                tracing::error!(%id, "cannot repair this member: {reason}");
             }
             error.clone()
         };

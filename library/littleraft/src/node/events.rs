@@ -91,7 +91,7 @@ mod tests {
         assert!(!should_report(1, IgnoreReason::DistantTerm));
         assert!(should_report(1, IgnoreReason::RecipientMismatch));
         assert!(should_report(2, IgnoreReason::DistantTerm));
-        let news = (0..1_000).filter(|id| should_report(*id, IgnoreReason::RecipientMismatch));
-        assert!(news.count() < FAULTS_MAX, "reports should be limited");
+        let reported = (0..1_000).filter(|id| should_report(*id, IgnoreReason::RecipientMismatch));
+        assert!(reported.count() < FAULTS_MAX, "reports should be limited");
     }
 }

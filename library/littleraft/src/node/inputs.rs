@@ -34,7 +34,7 @@ impl<M: RawStateMachine> Node<'_, M> {
                 self.set_disk_full(core, self.is_log_full, is_full);
                 core.step(Input::ApplyPaused(error.is_some() && !is_full));
             }
-            Report::StateDurable(index) => self.snapshots.compaction.stored(index),
+            Report::StateDurable(index) => self.snapshots.compaction.state_durable(index),
             Report::SnapshotSaved(index) => self.snapshots.compaction.saved(index),
             Report::SnapshotVerified(index) => self.snapshots.compaction.verified(index),
             Report::ChunkHandled(from, base, reply) => {

@@ -12,10 +12,10 @@ use crate::time::{after, is_due};
 use crate::workers::Applied;
 
 /// The delay between a member's return and the comparison, so that it can cover several members.
-const COMPARE_AFTER: Duration = Duration::from_millis(500);
+const COMPARISON_DELAY: Duration = Duration::from_millis(500);
 /// The delay before a wake-up is proposed again. The earlier one may be lost, or just not applied
 /// yet.
-const WAKE_AGAIN: Duration = Duration::from_millis(500);
+const WAKE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 pub(super) struct LeaderTimers {
     /// Set if digests are compared.
@@ -54,7 +54,7 @@ impl LeaderTimers {
         self.has_member_returned = true;
         self.digest_at = self
             .digest_at
-            .map(|at| at.min(after(core.now, COMPARE_AFTER)));
+            .map(|at| at.min(after(core.now, COMPARISON_DELAY)));
     }
 
     /// Returns when [`fire`](Self::fire) is due.
@@ -78,7 +78,7 @@ impl LeaderTimers {
             }
         }
         if is_due(self.wake_at(core, applied), core.now) {
-            let retry_at = after(core.now, WAKE_AGAIN);
+            let retry_at = after(core.now, WAKE_RETRY_DELAY);
             self.last_wake = applied.next_deadline.map(|cluster_time| ProposedWake {
                 cluster_time,
                 retry_at,

@@ -36,12 +36,14 @@ impl ClusterClock {
 
     /// Advances the clock, and returns `now` with cluster time in place of the wall clock.
     pub(crate) fn tick(&mut self, now: Now) -> Now {
-        let passed = now.monotonic.saturating_sub(self.at.monotonic);
-        if passed > 0 {
-            self.notice_jump(now, passed);
-            let time = self.time.saturating_add(passed);
-            let most = passed / CORRECTION;
-            self.time = now.wall.clamp(time - most, time.saturating_add(most));
+        let elapsed = now.monotonic.saturating_sub(self.at.monotonic);
+        if elapsed > 0 {
+            self.log_jump(now, elapsed);
+            let time = self.time.saturating_add(elapsed);
+            let max_correction = elapsed / CORRECTION;
+            self.time = now
+                .wall
+                .clamp(time - max_correction, time.saturating_add(max_correction));
             self.at = now;
         }
         Now {
@@ -60,15 +62,15 @@ impl ClusterClock {
         self.time = leader;
     }
 
-    fn notice_jump(&self, now: Now, passed: u64) {
-        let expected = self.at.wall.saturating_add(passed);
+    fn log_jump(&self, now: Now, elapsed: u64) {
+        let expected = self.at.wall.saturating_add(elapsed);
         let jump = now.wall.abs_diff(expected);
         // Allow for drift between the two clocks over a long pause.
-        if jump > JUMP + passed / 1_000 {
-            let way = if now.wall > expected { "ahead" } else { "back" };
+        if jump > JUMP + elapsed / 1_000 {
+            let direction = if now.wall > expected { "ahead" } else { "back" };
             let seconds = jump / 1_000_000_000;
             tracing::warn!(
-                "the wall clock has jumped {way} by {seconds} s; command timestamps will converge \
+                "the wall clock has jumped {direction} by {seconds} s; command timestamps will converge \
                  on it by at most 100 ms per second"
             );
         }

@@ -167,10 +167,10 @@ impl MemberFileWriter {
         );
         for old_data in self.repairer.old_data() {
             let name = old_data.file_name().unwrap_or_default().to_string_lossy();
-            let kept =
+            let preserved =
                 old_data.with_file_name(format!("former-cluster-{}-{name}", now.as_millis()));
-            match self.repairer.disk.rename(&old_data, &kept) {
-                Ok(()) => text += &format!("; its old data is in {}", kept.display()),
+            match self.repairer.disk.rename(&old_data, &preserved) {
+                Ok(()) => text += &format!("; its old data is in {}", preserved.display()),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }

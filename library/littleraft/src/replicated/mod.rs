@@ -399,9 +399,13 @@ impl<M: RawStateMachine> Replicated<M> {
         let codec = M::RESPONSE_ENCODING.ok_or_else(no_codec)?;
         match self.sessions.attempt(position.index, request_id, checksum) {
             Err(error) => Ok(Err(error)),
-            Ok(Some(kept)) => {
-                let decode = |kept| contain_panic("decode", || (codec.decode)(&kept)).ok()?.ok();
-                let response = kept.and_then(decode);
+            Ok(Some(cached)) => {
+                let decode = |cached| {
+                    contain_panic("decode", || (codec.decode)(&cached))
+                        .ok()?
+                        .ok()
+                };
+                let response = cached.and_then(decode);
                 let number = request_id.number;
                 Ok(response
                     .map(Outcome::Response)
@@ -416,8 +420,11 @@ impl<M: RawStateMachine> Replicated<M> {
                         .ok()?
                         .ok()
                 };
-                self.sessions
-                    .answered(request_id, checksum, response.as_ref().and_then(encode));
+                self.sessions.cache_response(
+                    request_id,
+                    checksum,
+                    response.as_ref().and_then(encode),
+                );
                 let number = request_id.number;
                 Ok(response
                     .map(Outcome::Response)

@@ -29,12 +29,12 @@ pub struct FullSnapshot<V> {
 
 impl<V: Snapshot> Snapshot for FullSnapshot<V> {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
-        let mut summed = crc32c::Crc32cWriter::new(&mut *out);
-        summed.write_all(&MAGIC)?;
-        summed.write_all(&(self.sessions.len() as u32).to_le_bytes())?;
-        summed.write_all(&self.sessions)?;
-        contain_panic("write_to", || self.view.write_to(&mut summed))??;
-        let checksum = summed.crc32c();
+        let mut checksummed = crc32c::Crc32cWriter::new(&mut *out);
+        checksummed.write_all(&MAGIC)?;
+        checksummed.write_all(&(self.sessions.len() as u32).to_le_bytes())?;
+        checksummed.write_all(&self.sessions)?;
+        contain_panic("write_to", || self.view.write_to(&mut checksummed))??;
+        let checksum = checksummed.crc32c();
         out.write_all(&checksum.to_le_bytes())?;
         out.flush()
     }
@@ -98,7 +98,7 @@ fn invalid(text: &str) -> io::Error {
 struct TrailerReader {
     stream: Box<dyn Read + Send>,
     /// Buffered input, whose last four bytes may be the trailer.
-    ahead: Vec<u8>,
+    buffer: Vec<u8>,
     at: usize,
     ended: bool,
     /// The error that the stream returned, if any. The stream is not read again after an error.
@@ -110,7 +110,7 @@ impl TrailerReader {
     fn new(stream: Box<dyn Read + Send>) -> Self {
         Self {
             stream,
-            ahead: Vec::new(),
+            buffer: Vec::new(),
             at: 0,
             ended: false,
             failure: None,
@@ -121,7 +121,7 @@ impl TrailerReader {
     /// Reads to the end and verifies the checksum.
     fn verify(&mut self) -> io::Result<()> {
         io::copy(self, &mut io::sink())?;
-        let trailer: Option<[u8; TRAILER_BYTES]> = self.ahead[self.at..].try_into().ok();
+        let trailer: Option<[u8; TRAILER_BYTES]> = self.buffer[self.at..].try_into().ok();
         if trailer == Some(self.checksum.to_le_bytes()) {
             Ok(())
         } else {
@@ -130,12 +130,12 @@ impl TrailerReader {
     }
 
     fn fill(&mut self) {
-        self.ahead.drain(..self.at);
+        self.buffer.drain(..self.at);
         self.at = 0;
-        let held = self.ahead.len();
-        self.ahead.resize(held + 64 * 1024, 0);
-        let read = self.stream.read(&mut self.ahead[held..]);
-        self.ahead.truncate(held + read.as_ref().unwrap_or(&0));
+        let buffered = self.buffer.len();
+        self.buffer.resize(buffered + 64 * 1024, 0);
+        let read = self.stream.read(&mut self.buffer[buffered..]);
+        self.buffer.truncate(buffered + read.as_ref().unwrap_or(&0));
         match read {
             Ok(count) => self.ended = count == 0,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -146,16 +146,16 @@ impl TrailerReader {
 
 impl Read for TrailerReader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.ahead.len() - self.at <= TRAILER_BYTES && !self.ended {
+        while self.buffer.len() - self.at <= TRAILER_BYTES && !self.ended {
             match &self.failure {
                 Some(error) => return Err(io::Error::new(error.kind(), error.to_string())),
                 None => self.fill(),
             }
         }
-        let count = (self.ahead.len() - self.at)
+        let count = (self.buffer.len() - self.at)
             .saturating_sub(TRAILER_BYTES)
             .min(out.len());
-        out[..count].copy_from_slice(&self.ahead[self.at..self.at + count]);
+        out[..count].copy_from_slice(&self.buffer[self.at..self.at + count]);
         self.checksum = crc32c::crc32c_append(self.checksum, &out[..count]);
         self.at += count;
         Ok(count)

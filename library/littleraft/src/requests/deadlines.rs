@@ -69,9 +69,9 @@ mod tests {
         let (open, pending) = Responder::<u8, ProposeError>::new();
         deadlines.add(7, open.ticket());
         for deadline in 10..10_000 {
-            let (answer, pending) = Responder::<u8, ProposeError>::new();
-            deadlines.add(deadline, answer.ticket());
-            answer.send(Ok(1));
+            let (responder, pending) = Responder::<u8, ProposeError>::new();
+            deadlines.add(deadline, responder.ticket());
+            responder.send(Ok(1));
             assert_eq!(pending.wait(), Ok(1));
             assert!(deadlines.tickets.len() <= 2 * PRUNE_COUNT_MIN);
         }
@@ -87,12 +87,12 @@ mod tests {
         let mut deadlines = Deadlines::default();
         let mut open = Vec::new();
         for number in 0..1000 {
-            let (answer, pending) = Responder::<u8, ProposeError>::new();
-            deadlines.add(7, answer.ticket());
+            let (responder, pending) = Responder::<u8, ProposeError>::new();
+            deadlines.add(7, responder.ticket());
             if number % 100 == 0 {
-                open.push((answer, pending));
+                open.push((responder, pending));
             } else {
-                answer.send(Ok(1));
+                responder.send(Ok(1));
             }
             assert!(deadlines.tickets[&7].len() <= 2 * PRUNE_COUNT_MIN);
         }

@@ -345,8 +345,8 @@ impl<R: Send + 'static> Proposals<R> {
         self.sent.len() + self.unsent.len()
     }
 
-    fn fail_sent(&mut self, places: impl RangeBounds<usize>, error: ProposeError) {
-        for attempt in self.sent.drain(places) {
+    fn fail_sent(&mut self, range: impl RangeBounds<usize>, error: ProposeError) {
+        for attempt in self.sent.drain(range) {
             self.failed.push((attempt.submission.waiter, error.clone()));
         }
     }

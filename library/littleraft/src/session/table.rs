@@ -15,7 +15,7 @@ use crate::error::ProposeError;
 use crate::state_machine::raw::LibraryState;
 
 /// The maximum number of cached responses per session.
-const ANSWERED_MAX: usize = 1_024;
+const RESPONSES_MAX: usize = 1_024;
 /// The maximum number of responses in all sessions, beyond which sessions are evicted.
 const TOTAL_MAX: usize = 1 << 16;
 /// The maximum total size of cached responses. The limit is small because a durable state machine
@@ -65,7 +65,7 @@ struct SessionState {
     #[n(1)]
     settled: u64,
     #[n(2)]
-    answered: BTreeMap<u64, CachedResponse>,
+    responses: BTreeMap<u64, CachedResponse>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -94,16 +94,16 @@ impl Sessions {
         self.time
     }
 
-    /// Registers a session at `index`. If there are then more than `most` sessions, evicts the
+    /// Registers a session at `index`. If there are then more than `max_sessions` sessions, evicts the
     /// least recently used session.
-    pub fn register(&mut self, id: u64, index: u64, most: usize) {
-        let known = SessionState {
+    pub fn register(&mut self, id: u64, index: u64, max_sessions: usize) {
+        let state = SessionState {
             used: index,
             ..SessionState::default()
         };
-        self.by_id.insert(id, known);
+        self.by_id.insert(id, state);
         self.by_use.insert(index, id);
-        while self.by_id.len() > most {
+        while self.by_id.len() > max_sessions {
             self.forget_oldest();
         }
     }
@@ -124,23 +124,23 @@ impl Sessions {
         let RequestId {
             session, number, ..
         } = request_id;
-        let known = self.by_id.get_mut(&session);
-        let known = known.ok_or(ProposeError::SessionExpired { session })?;
-        self.by_use.remove(&known.used);
+        let state = self.by_id.get_mut(&session);
+        let state = state.ok_or(ProposeError::SessionExpired { session })?;
+        self.by_use.remove(&state.used);
         self.by_use.insert(index, session);
-        known.used = index;
-        let (count, bytes) = known.settle(request_id.settled);
+        state.used = index;
+        let (count, bytes) = state.settle(request_id.settled);
         self.count -= count;
         self.bytes -= bytes;
         // `u64::MAX` has no successor, so it could never be settled.
-        if number < known.settled || number == u64::MAX {
+        if number < state.settled || number == u64::MAX {
             return Err(ProposeError::ResponseDiscarded { number });
         }
-        match known.answered.get(&number) {
-            Some(answered) if answered.checksum != checksum => {
+        match state.responses.get(&number) {
+            Some(cached) if cached.checksum != checksum => {
                 Err(ProposeError::SequenceReused { number })
             }
-            answered => Ok(answered.map(|answered| answered.response.clone())),
+            cached => Ok(cached.map(|cached| cached.response.clone())),
         }
     }
 
@@ -149,17 +149,22 @@ impl Sessions {
     /// # Panics
     ///
     /// Panics if the session does not exist. Call [`attempt`](Self::attempt) first.
-    pub fn answered(&mut self, request_id: RequestId, checksum: u32, response: Option<Bytes>) {
-        let known = self.by_id.get_mut(&request_id.session);
-        let known = known.expect("session should exist after `attempt`");
-        let answered = CachedResponse { checksum, response };
+    pub fn cache_response(
+        &mut self,
+        request_id: RequestId,
+        checksum: u32,
+        response: Option<Bytes>,
+    ) {
+        let state = self.by_id.get_mut(&request_id.session);
+        let state = state.expect("session should exist after `attempt`");
+        let cached = CachedResponse { checksum, response };
         self.count += 1;
-        self.bytes += answered.bytes();
-        known.answered.insert(request_id.number, answered);
-        if let Some(&first) = known.answered.keys().next()
-            && known.answered.len() > ANSWERED_MAX
+        self.bytes += cached.bytes();
+        state.responses.insert(request_id.number, cached);
+        if let Some(&first) = state.responses.keys().next()
+            && state.responses.len() > RESPONSES_MAX
         {
-            let (count, bytes) = known.settle(first + 1);
+            let (count, bytes) = state.settle(first + 1);
             self.count -= count;
             self.bytes -= bytes;
         }
@@ -173,9 +178,9 @@ impl Sessions {
 
     fn forget_oldest(&mut self) {
         let oldest = self.by_use.pop_first();
-        if let Some(known) = oldest.and_then(|(_, id)| self.by_id.remove(&id)) {
-            self.count -= known.answered.len();
-            self.bytes -= known.bytes();
+        if let Some(state) = oldest.and_then(|(_, id)| self.by_id.remove(&id)) {
+            self.count -= state.responses.len();
+            self.bytes -= state.bytes();
         }
     }
 
@@ -183,15 +188,15 @@ impl Sessions {
     /// `newest` response is kept if it fits within the limit.
     fn discard_responses(&mut self, newest: RequestId) {
         for id in self.by_use.values() {
-            let answered = self
+            let responses = self
                 .by_id
                 .get_mut(id)
                 .into_iter()
-                .flat_map(|state| &mut state.answered);
-            for (number, answered) in answered {
+                .flat_map(|state| &mut state.responses);
+            for (number, cached) in responses {
                 let is_newest = (*id, *number) == (newest.session, newest.number);
                 if self.bytes > if is_newest { BYTES_MAX } else { BYTES_MAX / 2 } {
-                    self.bytes -= answered.response.take().map_or(0, |bytes| bytes.len());
+                    self.bytes -= cached.response.take().map_or(0, |bytes| bytes.len());
                 }
             }
         }
@@ -200,15 +205,15 @@ impl Sessions {
 
 impl SessionState {
     fn bytes(&self) -> usize {
-        self.answered.values().map(CachedResponse::bytes).sum()
+        self.responses.values().map(CachedResponse::bytes).sum()
     }
 
     /// Discards the responses whose sequence number is below `number`, and returns their count and
     /// their total size in bytes.
     fn settle(&mut self, number: u64) -> (usize, usize) {
         self.settled = self.settled.max(number);
-        let kept = self.answered.split_off(&self.settled);
-        let settled = std::mem::replace(&mut self.answered, kept);
+        let retained = self.responses.split_off(&self.settled);
+        let settled = std::mem::replace(&mut self.responses, retained);
         (
             settled.len(),
             settled.values().map(CachedResponse::bytes).sum(),
@@ -237,8 +242,8 @@ impl<'a, C: AsRef<Bytes>> Decode<'a, C> for Sessions {
         let StoredSessions { by_id, time } = decoder.decode_with(source)?;
         Ok(Self {
             time,
-            by_use: by_id.iter().map(|(id, known)| (known.used, *id)).collect(),
-            count: by_id.values().map(|known| known.answered.len()).sum(),
+            by_use: by_id.iter().map(|(id, state)| (state.used, *id)).collect(),
+            count: by_id.values().map(|state| state.responses.len()).sum(),
             bytes: by_id.values().map(SessionState::bytes).sum(),
             by_id,
         })
@@ -266,7 +271,7 @@ mod tests {
     use super::*;
 
     /// The session limit in these tests.
-    const MOST: usize = 4;
+    const SESSIONS_MAX: usize = 4;
 
     fn request_id(session: u64, number: u64, settled: u64) -> RequestId {
         RequestId {
@@ -288,7 +293,7 @@ mod tests {
             Some(before) => Ok(before.expect("response should be cached")),
             None => {
                 let response = Bytes::from_static(response);
-                sessions.answered(request_id, command, Some(response.clone()));
+                sessions.cache_response(request_id, command, Some(response.clone()));
                 Ok(response)
             }
         }
@@ -297,8 +302,8 @@ mod tests {
     fn check(sessions: &Sessions) {
         let bytes: usize = sessions.by_id.values().map(SessionState::bytes).sum();
         assert_eq!(sessions.bytes, bytes);
-        assert!(bytes <= BYTES_MAX && sessions.by_id.len() <= MOST);
-        let by_use = sessions.by_id.iter().map(|(id, known)| (known.used, *id));
+        assert!(bytes <= BYTES_MAX && sessions.by_id.len() <= SESSIONS_MAX);
+        let by_use = sessions.by_id.iter().map(|(id, state)| (state.used, *id));
         assert_eq!(sessions.by_use, by_use.collect());
         let copy = Sessions::from_bytes(sessions.to_bytes());
         assert_eq!(copy.as_ref(), Ok(sessions), "sessions should round-trip");
@@ -307,7 +312,7 @@ mod tests {
     #[test]
     fn retry_returns_the_first_response() {
         let mut sessions = Sessions::default();
-        sessions.register(5, 5, MOST);
+        sessions.register(5, 5, SESSIONS_MAX);
         let first = propose(&mut sessions, 6, request_id(5, 1, 1), 77, b"first");
         assert_eq!(first.as_deref(), Ok(&b"first"[..]));
         check(&sessions);
@@ -321,7 +326,7 @@ mod tests {
     #[test]
     fn invalid_attempts_are_rejected() {
         let mut sessions = Sessions::default();
-        sessions.register(5, 5, MOST);
+        sessions.register(5, 5, SESSIONS_MAX);
         propose(&mut sessions, 6, request_id(5, 1, 1), 77, b"1").expect("new command should apply");
         propose(&mut sessions, 7, request_id(5, 2, 2), 78, b"2").expect("new command should apply");
         let cases = [
@@ -361,23 +366,23 @@ mod tests {
     #[test]
     fn least_recently_used_session_is_evicted() {
         let mut sessions = Sessions::default();
-        let count = MOST as u64;
-        (1..=count).for_each(|index| sessions.register(index, index, MOST));
+        let count = SESSIONS_MAX as u64;
+        (1..=count).for_each(|index| sessions.register(index, index, SESSIONS_MAX));
         propose(&mut sessions, count + 1, request_id(1, 1, 1), 7, b"used")
             .expect("session should exist");
-        sessions.register(count + 2, count + 2, MOST);
+        sessions.register(count + 2, count + 2, SESSIONS_MAX);
         check(&sessions);
         let expired = propose(&mut sessions, count + 3, request_id(2, 1, 1), 7, b"");
         assert_eq!(expired, Err(ProposeError::SessionExpired { session: 2 }));
-        let kept = propose(&mut sessions, count + 4, request_id(1, 1, 1), 7, b"");
-        assert_eq!(kept.as_deref(), Ok(&b"used"[..]));
+        let retained = propose(&mut sessions, count + 4, request_id(1, 1, 1), 7, b"");
+        assert_eq!(retained.as_deref(), Ok(&b"used"[..]));
     }
 
     #[test]
     fn cached_responses_are_limited_by_count_and_size() {
         let mut sessions = Sessions::default();
-        sessions.register(1, 1, MOST);
-        let count = ANSWERED_MAX as u64 + 1;
+        sessions.register(1, 1, SESSIONS_MAX);
+        let count = RESPONSES_MAX as u64 + 1;
         for number in 1..=count {
             propose(&mut sessions, 1 + number, request_id(1, number, 1), 7, b"")
                 .expect("new command should apply");
@@ -386,7 +391,7 @@ mod tests {
         let oldest = propose(&mut sessions, 2 * count, request_id(1, 1, 1), 7, b"");
         assert_eq!(oldest, Err(ProposeError::ResponseDiscarded { number: 1 }));
         let large: &'static [u8] = &[7; BYTES_MAX / 2];
-        sessions.register(3 * count, 3 * count, MOST);
+        sessions.register(3 * count, 3 * count, SESSIONS_MAX);
         for (number, settled) in [(1, 1), (2, 1), (3, 1)] {
             let index = 3 * count + number;
             let request_id = request_id(3 * count, number, settled);
@@ -415,7 +420,7 @@ mod tests {
                     sessions.attempt(2 * index + 1, request_id(id, number, 1), 7),
                     Ok(None)
                 );
-                sessions.answered(request_id(id, number, 1), 7, response.clone());
+                sessions.cache_response(request_id(id, number, 1), 7, response.clone());
             }
             sessions.by_id.into_keys().next()
         };
@@ -428,7 +433,7 @@ mod tests {
     #[test]
     fn evicted_session_is_removed() {
         let mut sessions = Sessions::default();
-        sessions.register(5, 5, MOST);
+        sessions.register(5, 5, SESSIONS_MAX);
         propose(&mut sessions, 6, request_id(5, 1, 1), 77, b"1").expect("new command should apply");
         sessions.forget_oldest();
         assert_eq!(sessions, Sessions::default());

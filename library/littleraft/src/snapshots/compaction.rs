@@ -26,9 +26,9 @@ pub(crate) struct Compaction {
     /// The indices of the two newest snapshots.
     saved: VecDeque<u64>,
     /// The index up to which the log has been compacted.
-    cut: u64,
+    compacted: u64,
     /// The index up to which the log could be compacted, ignoring followers.
-    free: u64,
+    compactable: u64,
     /// The total size of all applied entries.
     bytes: u64,
     /// Periodic samples of the applied index and `bytes`, both in increasing order.
@@ -58,8 +58,8 @@ impl Compaction {
         let mut compaction = Self {
             config,
             saved: saved.into_iter().collect(),
-            cut: base,
-            free: base,
+            compacted: base,
+            compactable: base,
             bytes: 0,
             samples: VecDeque::new(),
             next_sample: 0,
@@ -88,8 +88,8 @@ impl Compaction {
 
     /// Records the durable index of a durable state machine. The state machine no longer needs the
     /// entries up to that index.
-    pub(crate) fn stored(&mut self, index: u64) {
-        self.free = self.free.max(self.tail_start(index).min(index));
+    pub(crate) fn state_durable(&mut self, index: u64) {
+        self.compactable = self.compactable.max(self.tail_start(index).min(index));
     }
 
     /// Returns the index after which the retained tail of the log starts.
@@ -102,27 +102,27 @@ impl Compaction {
 
     /// Records a local snapshot at `index`.
     pub(crate) fn saved(&mut self, index: u64) {
-        self.remember(index);
+        self.record_snapshot(index);
         // Compact only up to the older snapshot, so that the replica can fall back to it if the
         // newer snapshot is corrupt.
         if self.saved.len() == 2 {
-            let mut free = self.saved[0];
+            let mut compactable = self.saved[0];
             if self.config.keeps_tail_before_snapshots {
-                free = free.min(self.tail_start(index));
+                compactable = compactable.min(self.tail_start(index));
             }
-            self.free = self.free.max(free);
+            self.compactable = self.compactable.max(compactable);
         }
     }
 
     /// Releases all entries up to the verified snapshot at `index`, because space is low.
     pub(crate) fn verified(&mut self, index: u64) {
-        self.free = self.free.max(index);
+        self.compactable = self.compactable.max(index);
     }
 
     /// Records that the log was reset by a received snapshot at `index`.
     pub(crate) fn installed(&mut self, index: u64) {
-        self.remember(index);
-        self.cut_at(self.cut.max(index));
+        self.record_snapshot(index);
+        self.compact_to(self.compacted.max(index));
     }
 
     /// Returns the index up to which the log should be compacted now, if enough entries can be
@@ -132,22 +132,22 @@ impl Compaction {
     /// log could be compacted again during each snapshot transfer, and the follower would need one
     /// snapshot after another.
     pub(crate) fn due(&mut self, followers: impl Iterator<Item = ActiveFollower>) -> Option<u64> {
-        let held = followers.map(|follower| {
-            let least = self.sample_before(self.max_held_bytes(follower));
-            follower.match_index.max(least)
+        let needed = followers.map(|follower| {
+            let floor = self.sample_before(self.max_retained_bytes(follower));
+            follower.match_index.max(floor)
         });
-        let index = held.fold(self.free, u64::min);
-        let is_due = index > self.cut && self.is_worth_compacting(index);
-        is_due.then(|| self.cut_at(index))
+        let index = needed.fold(self.compactable, u64::min);
+        let is_due = index > self.compacted && self.is_worth_compacting(index);
+        is_due.then(|| self.compact_to(index))
     }
 
     /// Returns the maximum number of bytes to retain for a follower. The limit increases by the
     /// number of snapshot bytes that the follower has received, because the log is not expected to
     /// grow faster than the snapshot is transferred.
-    fn max_held_bytes(&self, follower: ActiveFollower) -> u64 {
+    fn max_retained_bytes(&self, follower: ActiveFollower) -> u64 {
         let wanted = follower
             .snapshot_bytes
-            .saturating_add(self.config.max_held_bytes);
+            .saturating_add(self.config.catch_up_bytes);
         // Limit the retained entries to the remaining free space, so that they use at most half of
         // the space that would otherwise be free.
         wanted.min(self.free_bytes.unwrap_or(u64::MAX))
@@ -155,7 +155,7 @@ impl Compaction {
 
     fn step_bytes(&self) -> u64 {
         let step = STEP_BYTES.min(self.config.tail_bytes);
-        step.min(self.config.max_held_bytes)
+        step.min(self.config.catch_up_bytes)
     }
 
     fn is_worth_compacting(&self, index: u64) -> bool {
@@ -164,11 +164,11 @@ impl Compaction {
             .samples
             .front()
             .is_some_and(|sample| sample.index <= index);
-        self.saved.contains(&index) || index >= self.cut + step || passes_sample
+        self.saved.contains(&index) || index >= self.compacted + step || passes_sample
     }
 
-    fn cut_at(&mut self, index: u64) -> u64 {
-        self.cut = index;
+    fn compact_to(&mut self, index: u64) -> u64 {
+        self.compacted = index;
         while self
             .samples
             .front()
@@ -187,7 +187,7 @@ impl Compaction {
         last.unwrap_or_default()
     }
 
-    fn remember(&mut self, snapshot: u64) {
+    fn record_snapshot(&mut self, snapshot: u64) {
         // A snapshot replaces an earlier one at the same index.
         self.saved.retain(|saved| *saved != snapshot);
         self.saved.push_back(snapshot);
@@ -210,7 +210,7 @@ mod tests {
         Retention {
             tail_entries: 100,
             tail_bytes: 10 * MIB as u64,
-            max_held_bytes: 50 * MIB as u64,
+            catch_up_bytes: 50 * MIB as u64,
             ..crate::config::Config::default().retention()
         }
     }
@@ -228,10 +228,10 @@ mod tests {
     ) -> u64 {
         for index in entries {
             compaction.applied(index, bytes);
-            compaction.stored(index);
+            compaction.state_durable(index);
             compaction.due(follower.into_iter());
         }
-        compaction.cut
+        compaction.compacted
     }
 
     /// Returns a follower that has received `snapshot_bytes` of a snapshot, and no entries.
@@ -246,42 +246,42 @@ mod tests {
     fn tail_is_no_larger_than_the_free_space() {
         let mut log = new();
         log.free_bytes = Some(MIB as u64);
-        let cut = apply(&mut log, 1..=50, MIB, None);
-        assert_eq!(cut, 48);
+        let compacted = apply(&mut log, 1..=50, MIB, None);
+        assert_eq!(compacted, 48);
     }
 
     #[test]
     fn tail_is_limited_by_entries_and_bytes() {
         let mut log = new();
-        let cut = apply(&mut log, 1..=1_000, 100, None);
+        let compacted = apply(&mut log, 1..=1_000, 100, None);
         assert!(
-            (800..=900).contains(&cut),
-            "100 to 200 entries should remain: {cut}"
+            (800..=900).contains(&compacted),
+            "100 to 200 entries should remain: {compacted}"
         );
-        let cut = apply(&mut log, 1_001..=1_050, MIB, None);
+        let compacted = apply(&mut log, 1_001..=1_050, MIB, None);
         assert!(
-            (1_036..=1_040).contains(&cut),
-            "10 to 14 entries should remain: {cut}"
+            (1_036..=1_040).contains(&compacted),
+            "10 to 14 entries should remain: {compacted}"
         );
         assert!(log.samples.len() < 10, "{:?}", log.samples);
     }
 
     #[test]
     fn follower_retention_grows_with_its_snapshot() {
-        let cut = apply(&mut new(), 1..=200, MIB, receiving(0));
+        let compacted = apply(&mut new(), 1..=200, MIB, receiving(0));
         assert!(
-            (146..=150).contains(&cut),
-            "50 to 54 entries should remain: {cut}"
+            (146..=150).contains(&compacted),
+            "50 to 54 entries should remain: {compacted}"
         );
-        let cut = apply(&mut new(), 1..=200, MIB, receiving(100 * MIB));
+        let compacted = apply(&mut new(), 1..=200, MIB, receiving(100 * MIB));
         assert!(
-            (46..=50).contains(&cut),
-            "150 to 154 entries should remain: {cut}"
+            (46..=50).contains(&compacted),
+            "150 to 154 entries should remain: {compacted}"
         );
-        let cut = apply(&mut new(), 1..=200, MIB, receiving(150 * MIB));
-        assert_eq!(cut, 0, "the limit should not be reached yet");
-        let cut = apply(&mut new(), 1..=500_000, 100, receiving(0));
-        assert_eq!(cut, 0, "the number of entries should not matter");
+        let compacted = apply(&mut new(), 1..=200, MIB, receiving(150 * MIB));
+        assert_eq!(compacted, 0, "the limit should not be reached yet");
+        let compacted = apply(&mut new(), 1..=500_000, 100, receiving(0));
+        assert_eq!(compacted, 0, "the number of entries should not matter");
     }
 
     #[test]
@@ -289,15 +289,15 @@ mod tests {
         let mut log = new();
         let disk = 60;
         for index in 1..=200 {
-            let cut = apply(&mut log, [index], MIB, receiving(1 << 40));
-            let left = index - cut;
-            assert!(left <= disk / 2 + 4, "{left} MiB of {disk}");
-            log.free_bytes = Some((disk - left) * MIB as u64);
+            let compacted = apply(&mut log, [index], MIB, receiving(1 << 40));
+            let retained = index - compacted;
+            assert!(retained <= disk / 2 + 4, "{retained} MiB of {disk}");
+            log.free_bytes = Some((disk - retained) * MIB as u64);
         }
         assert!(
-            log.cut < 175,
+            log.compacted < 175,
             "the allowed space should be used: {}",
-            log.cut
+            log.compacted
         );
     }
 
@@ -319,10 +319,10 @@ mod tests {
             ..Restored::default()
         };
         let mut log = Compaction::new(config(), &restored, 100, []);
-        let cut = apply(&mut log, [101], MIB, None);
+        let compacted = apply(&mut log, [101], MIB, None);
         assert!(
-            (87..=91).contains(&cut),
-            "10 to 14 entries should remain: {cut}"
+            (87..=91).contains(&compacted),
+            "10 to 14 entries should remain: {compacted}"
         );
     }
 }

@@ -202,17 +202,17 @@ impl SharedStatus {
         &self,
         mut find: impl FnMut(&Status) -> Option<T> + Send + 'static,
     ) -> Pending<T, StopReason> {
-        let (answer, pending) = Responder::new();
-        let mut answer = Some(answer);
+        let (responder, pending) = Responder::new();
+        let mut responder = Some(responder);
         let condition = move |status: &Status| {
             let stopped = || status.stopped.clone().map(Err);
             let found = catch_unwind(AssertUnwindSafe(|| find(status)));
             let found = found.map_err(|_| StopReason::Panic("in a status condition".into()));
             let Some(outcome) = found.transpose().or_else(stopped) else {
-                return !answer.as_ref().is_some_and(Responder::is_awaited);
+                return !responder.as_ref().is_some_and(Responder::is_awaited);
             };
-            if let Some(answer) = answer.take() {
-                answer.send(outcome);
+            if let Some(responder) = responder.take() {
+                responder.send(outcome);
             }
             true
         };

@@ -39,14 +39,14 @@ pub(crate) fn reconcile<M: RawStateMachine>(
     };
     if at.position.index < restored.base.position.index {
         let stored = storage.snapshot.as_ref().map(|snapshot| snapshot.position);
-        let begins = restored.base.position;
-        let ends = at.position.max(stored.unwrap_or_default());
+        let log_start = restored.base.position;
+        let state_end = at.position.max(stored.unwrap_or_default());
         let corruption = storage
             .files
-            .verify(begins)
+            .verify(log_start)
             .map_or_else(|error| error.to_string(), |()| "it was not restored".into());
         return Err(StartError::CorruptState(format!(
-            "the log begins after {begins}, but the newest state is from {ends}: a snapshot is \
+            "the log begins after {log_start}, but the newest state is from {state_end}: a snapshot is \
              missing or corrupt ({corruption})"
         )));
     }
@@ -143,7 +143,7 @@ pub fn persisted_meta<M: RawStateMachine>(
     machine: &M,
     log: &SnapshotMeta,
 ) -> Result<(SnapshotMeta, Sessions), StartError> {
-    let begin = SnapshotMeta {
+    let initial = SnapshotMeta {
         membership: log.membership.clone(),
         ..SnapshotMeta::default()
     };
@@ -163,7 +163,7 @@ pub fn persisted_meta<M: RawStateMachine>(
             }
             Ok((base, sessions))
         }
-        _ => Ok((begin, Sessions::default())),
+        _ => Ok((initial, Sessions::default())),
     }
 }
 
@@ -171,13 +171,13 @@ fn snapshot_needed<M: RawStateMachine>(machine: &M, own: &SnapshotMeta, storage:
     let Some(newest) = storage.snapshot.as_ref() else {
         return false;
     };
-    let ahead = newest.position.index > own.position.index;
+    let is_ahead = newest.position.index > own.position.index;
     let log = &storage.restored;
     let own_is_in_log = own.position.index >= log.base.position.index;
     let log_reaches = log.term_at(newest.position.index) == Some(newest.position.term);
     // A snapshot that ends before the start of the log cannot be used, so keep the state unchanged.
     let is_followed = newest.position.index >= log.base.position.index;
-    ahead
+    is_ahead
         && is_followed
         && (M::Kind::last_persisted(machine).is_none() || !own_is_in_log || !log_reaches)
 }

@@ -16,7 +16,7 @@ const NO_PROVIDER: &str = "no rustls crypto provider is installed; enable the `t
 
 #[derive(Clone)]
 pub(super) struct Files {
-    pub own: PathBuf,
+    pub certificate: PathBuf,
     pub key: PathBuf,
     pub authorities: PathBuf,
 }
@@ -27,7 +27,7 @@ impl Files {
             .with_protocol_versions(&[&TLS13])
             .map_err(io::Error::other)?
             .with_root_certificates(self.roots()?)
-            .with_client_auth_cert(certificates(&self.own)?, self.key()?)
+            .with_client_auth_cert(certificates(&self.certificate)?, self.key()?)
             .map_err(io::Error::other)
     }
 
@@ -38,7 +38,7 @@ impl Files {
             .with_protocol_versions(&[&TLS13])
             .map_err(io::Error::other)?
             .with_client_cert_verifier(verifier.build().map_err(io::Error::other)?)
-            .with_single_cert(certificates(&self.own)?, self.key()?)
+            .with_single_cert(certificates(&self.certificate)?, self.key()?)
             .map_err(io::Error::other)
     }
 

@@ -46,12 +46,12 @@ impl Tls {
     /// the process. If none is installed, the `tls-ring` feature falls back to `ring`. Without that
     /// feature, [`check`](Self::check) returns an error, and the replica refuses to start.
     pub fn from_files(
-        own: impl Into<PathBuf>,
+        certificate: impl Into<PathBuf>,
         key: impl Into<PathBuf>,
         authorities: impl Into<PathBuf>,
     ) -> Self {
         let client = Files {
-            own: own.into(),
+            certificate: certificate.into(),
             key: key.into(),
             authorities: authorities.into(),
         };
@@ -125,7 +125,7 @@ impl Tls {
         match connection.complete_io(&mut stream) {
             Ok(_) => Ok(Session(connection)),
             Err(error) if is_closed(&error) => Err(Reason::Tls(CLOSED.into()).into()),
-            Err(error) => Err(explained(error).into()),
+            Err(error) => Err(with_hint(error).into()),
         }
     }
 
@@ -138,7 +138,7 @@ impl Tls {
         // Connections are long-lived, so resuming sessions is not worth the tickets.
         config.send_tls13_tickets = 0;
         let mut connection = ServerConnection::new(config.into()).map_err(unusable)?;
-        connection.complete_io(&mut stream).map_err(explained)?;
+        connection.complete_io(&mut stream).map_err(with_hint)?;
         if connection.peer_certificates().is_none() {
             return Err(Reason::Tls(ANONYMOUS.into()).into());
         }
@@ -171,12 +171,12 @@ fn unusable(error: impl fmt::Display) -> io::Error {
 }
 
 /// Adds a hint to a TLS error, if one applies.
-fn explained(error: io::Error) -> io::Error {
+fn with_hint(error: io::Error) -> io::Error {
     let error = match error.downcast::<Error>() {
         Ok(error) => error,
         Err(other) => return other,
     };
-    let advice = match &error {
+    let hint = match &error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             "; its certificate must be signed by a CA that this replica trusts"
         }
@@ -198,7 +198,7 @@ fn explained(error: io::Error) -> io::Error {
         Error::InvalidMessage(_) => "; enable TLS on all replicas or on none",
         _ => "",
     };
-    io::Error::new(TLS_ERROR, format!("{error}{advice}"))
+    io::Error::new(TLS_ERROR, format!("{error}{hint}"))
 }
 
 /// The TLS state of a dialed connection.
@@ -210,8 +210,8 @@ impl Session {
     pub(crate) fn seal(&mut self, bytes: &[u8]) -> Bytes {
         // Each 16 KiB record adds 22 bytes of overhead.
         let mut sealed = Vec::with_capacity(bytes.len() + bytes.len() / 512 + 64);
-        let taken = self.0.writer().write_all(bytes);
-        taken.expect("buffer should be unlimited");
+        let buffered = self.0.writer().write_all(bytes);
+        buffered.expect("buffer should be unlimited");
         while self.0.wants_write() {
             let written = self.0.write_tls(&mut sealed);
             written.expect("writing to a Vec should not fail");
@@ -231,7 +231,7 @@ impl Read for Decrypting<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         // In TLS 1.3, the rejection of a client certificate arrives after the handshake.
         let mut plaintext = rustls::Stream::new(self.0, &mut self.1);
-        plaintext.read(buffer).map_err(explained)
+        plaintext.read(buffer).map_err(with_hint)
     }
 }
 
@@ -248,11 +248,15 @@ mod tests {
     /// because the dialer decrypts nothing after the handshake.
     #[test]
     fn key_update_needs_no_response() {
-        let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]);
-        let made = made.unwrap();
+        let certified = rcgen::generate_simple_self_signed(["localhost".to_owned()]);
+        let certified = certified.unwrap();
         let name = format!("little-raft-key-update-{}.pem", std::process::id());
         let file = std::env::temp_dir().join(name);
-        fs::write(&file, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
+        fs::write(
+            &file,
+            certified.cert.pem() + &certified.signing_key.serialize_pem(),
+        )
+        .unwrap();
         let tls = Tls::from_files(&file, &file, &file);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();

@@ -6,7 +6,7 @@ use littleraft::status::{
 };
 
 /// Describes an event without naming the replica. Falls back to English if there is no translation.
-pub fn sentence(event: &Event) -> String {
+pub fn describe(event: &Event) -> String {
     match event {
         Event::Raft(event) => raft(event),
         Event::Members(membership) => {

@@ -13,7 +13,7 @@ use crate::frame::{Kind, PageEvent, Text};
 
 /// Syncs slower than this are shown on the dashboard. The threshold is comparable to the heartbeat
 /// interval, which is the point at which slow syncs start to delay followers.
-const SLOW_FLUSH: Duration = Duration::from_millis(100);
+const SLOW_SYNC: Duration = Duration::from_millis(100);
 
 /// Converts an event for the dashboard. Returns `None` for high-frequency events, without calling
 /// `time`. The caller sets the replica.
@@ -30,7 +30,7 @@ pub fn page_event(time: impl FnOnce() -> f64, event: &Event) -> Option<PageEvent
         ),
         text: without_error_text(event).unwrap_or_else(|| Text {
             en: event.to_string(),
-            zh: chinese::sentence(event),
+            zh: chinese::describe(event),
         }),
     })
 }
@@ -92,7 +92,7 @@ fn kind(event: &Event) -> Option<Kind> {
         | Event::SnapshotReceived(..) => Kind::Data,
         Event::Repair(repair) if repair.finished_at.is_none() => Kind::Trouble,
         Event::DiskFree | Event::Repair(_) => Kind::Data,
-        Event::Synced(time) if *time >= SLOW_FLUSH => Kind::Trouble,
+        Event::Synced(time) if *time >= SLOW_SYNC => Kind::Trouble,
         Event::SlowLeader { .. } | Event::TimeoutDoubled(_) | Event::FollowerStalled(_) => {
             Kind::Trouble
         }

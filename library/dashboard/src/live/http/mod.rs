@@ -106,7 +106,7 @@ async fn limited(permits: &Arc<Semaphore>, response: impl Future<Output = Respon
     };
     response.await.map(|body| {
         Body::from_stream(body.into_data_stream().inspect(move |_| {
-            let _held = &permit;
+            let _permit = &permit;
         }))
     })
 }

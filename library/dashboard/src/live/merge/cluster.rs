@@ -213,7 +213,7 @@ mod tests {
     fn peer(report: Option<Report>) -> Update {
         (
             Source::Peer("url".into()),
-            report.map(|one| vec![one.into()]),
+            report.map(|report| vec![report.into()]),
         )
     }
 

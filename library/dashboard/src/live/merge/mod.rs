@@ -84,7 +84,7 @@ impl Merge {
         drop(self.has_history.clone().wait_for(|loaded| *loaded).await);
         let (history, future) = self.frames.subscribe();
         stream::iter(history).chain(future).inspect(move |_| {
-            let _keeps_running = &self;
+            let _merge = &self;
         })
     }
 }
@@ -127,7 +127,9 @@ impl MergeTask {
             };
             awaited.remove(&source);
             match batch {
-                Some(batch) => reports.extend(batch.into_iter().map(|one| (source.clone(), one))),
+                Some(batch) => {
+                    reports.extend(batch.into_iter().map(|report| (source.clone(), report)))
+                }
                 None => ended.push((source, None)),
             }
         }

@@ -34,7 +34,7 @@ use crate::time::{Backoff, PING_INTERVAL};
 /// for as long as a member does not respond.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// The maximum number of replicas outside the membership whose addresses are kept.
-const GUESTS_MAX: usize = 256;
+const NON_MEMBERS_MAX: usize = 256;
 
 /// The addresses of a replica and of its peers. All times are on the monotonic clock.
 #[derive(Debug)]
@@ -145,7 +145,7 @@ impl AddressBook {
             }
         }
         self.members = members.to_vec();
-        self.limit_guests();
+        self.limit_non_members();
         self.schedule_round(now);
     }
 
@@ -197,7 +197,7 @@ impl AddressBook {
             peer.last_contact = now;
             peer.is_caught_up = ping.is_caught_up;
             self.report(now, from, &ping.source);
-            self.limit_guests();
+            self.limit_non_members();
         }
         let missing = self
             .peers
@@ -257,14 +257,16 @@ impl AddressBook {
         self.intervals = Backoff::new(INTERVAL_MIN, PING_INTERVAL);
     }
 
-    fn limit_guests(&mut self) {
+    fn limit_non_members(&mut self) {
         loop {
-            let guests = self
+            let non_members = self
                 .peers
                 .iter()
                 .filter(|(_, peer)| peer.recorded().is_none());
-            let oldest = guests.clone().min_by_key(|(_, peer)| peer.last_contact);
-            match oldest.filter(|_| guests.count() > GUESTS_MAX) {
+            let oldest = non_members
+                .clone()
+                .min_by_key(|(_, peer)| peer.last_contact);
+            match oldest.filter(|_| non_members.count() > NON_MEMBERS_MAX) {
                 Some((&id, _)) => drop(self.peers.remove(&id)),
                 None => return,
             }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use littleraft_core::message::Ping;
 use littleraft_core::{Member, MemberId};
 
-use super::{AddressBook, GUESTS_MAX, INTERVAL_MIN};
+use super::{AddressBook, INTERVAL_MIN, NON_MEMBERS_MAX};
 
 const TIMEOUT: u64 = 400_000_000;
 const MEMBERS: [(u64, &str); 3] = [(1, "a"), (2, "b"), (3, "c")];
@@ -162,7 +162,7 @@ fn silent_member_is_pinged_once_per_second() {
 #[test]
 fn least_recent_guest_is_evicted() {
     let mut network = Network::with(&[(1, "a")]);
-    for id in 10..=10 + GUESTS_MAX as u64 {
+    for id in 10..=10 + NON_MEMBERS_MAX as u64 {
         let ping = Ping {
             source: id.to_string(),
             target: "a".into(),

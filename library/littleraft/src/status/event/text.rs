@@ -14,7 +14,7 @@ impl Display for Event {
         match self {
             Self::Raft(event) => raft(event, f),
             Self::Members(membership) => {
-                let members = membership.members.iter().map(described);
+                let members = membership.members.iter().map(describe_member);
                 let members = members.collect::<Vec<_>>().join(", ");
                 write!(f, "updated the membership: {members}")
             }
@@ -43,7 +43,7 @@ impl Display for Event {
                 f,
                 "raised the election timeout to {timeout:.1?}, because replies are slow"
             ),
-            Self::Repair(repair) => healing(repair, f),
+            Self::Repair(repair) => describe_repair(repair, f),
             Self::Warning(text) => f.write_str(text),
             Self::Synced(time) => write!(f, "synced the log in {time:.1?}"),
             Self::RoundTrip(to, time) => write!(f, "round trip to {to} took {time:.1?}"),
@@ -62,7 +62,7 @@ impl Display for Event {
     }
 }
 
-fn healing(repair: &Repair, f: &mut Formatter<'_>) -> fmt::Result {
+fn describe_repair(repair: &Repair, f: &mut Formatter<'_>) -> fmt::Result {
     let cause = &repair.cause;
     match repair.finished_at {
         Some(finished_at) => {
@@ -80,7 +80,7 @@ fn healing(repair: &Repair, f: &mut Formatter<'_>) -> fmt::Result {
 }
 
 /// Returns the member's id, followed by its role unless it is a plain voter.
-fn described(member: &Member) -> String {
+fn describe_member(member: &Member) -> String {
     let id = member.id;
     match (member.role, member.next_role) {
         (_, None) => format!("{id} (leaving)"),
