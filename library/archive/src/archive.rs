@@ -44,7 +44,7 @@ impl Archive {
         if directory.is_none() {
             bucket.timeouts = Timeouts::HTTP;
         }
-        Ok(Self::whole(bucket))
+        Ok(Self::from_bucket(bucket))
     }
 
     /// Opens an archive at the root of a custom object store, which must support conditional writes
@@ -54,10 +54,10 @@ impl Archive {
     /// Returns an error if a thread cannot be spawned.
     pub fn in_store(store: Arc<dyn ObjectStore>) -> Result<Self, ArchiveError> {
         let name = store.to_string();
-        Bucket::new(store, &name, None).map(Self::whole)
+        Bucket::new(store, &name, None).map(Self::from_bucket)
     }
 
-    fn whole(bucket: Bucket) -> Self {
+    fn from_bucket(bucket: Bucket) -> Self {
         Self {
             bucket,
             only: None,

@@ -151,9 +151,9 @@ fn open(url: &str, key_file: Option<&Path>) -> Result<Archive, ArchiveError> {
 
 fn duration(text: &str) -> Result<Duration, &'static str> {
     // Reject 0, because other tools use it to mean "never".
-    let least = Duration::from_millis(10);
-    let most = Duration::from_secs(100 * 366 * 86_400);
+    let min = Duration::from_millis(10);
+    let max = Duration::from_secs(100 * 366 * 86_400);
     let duration = humantime::parse_duration(text).ok();
-    let duration = duration.filter(|parsed| (least..=most).contains(parsed));
+    let duration = duration.filter(|parsed| (min..=max).contains(parsed));
     duration.ok_or("expected a duration between 10ms and 100y, such as 500ms, 10m, 6h or 14d")
 }

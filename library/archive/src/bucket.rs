@@ -23,7 +23,7 @@ use crate::seal::{Key, seal, unseal};
 /// The minimum interval between two warnings about retries.
 const WARNING_INTERVAL: Duration = Duration::from_secs(20);
 /// The maximum number of objects per delete request.
-const DELETED_MAX: usize = 1_000;
+const DELETE_BATCH_MAX: usize = 1_000;
 
 /// A request that applies the timeouts itself, because its duration depends on the size of the
 /// data.
@@ -111,12 +111,12 @@ impl Bucket {
         &self,
         future: impl Future<Output = T> + Send + 'static,
     ) -> Result<T> {
-        let (answer, answered) = mpsc::channel();
-        let ended = self.cancel.clone().run_until_cancelled_owned(future);
+        let (sender, receiver) = mpsc::channel();
+        let result = self.cancel.clone().run_until_cancelled_owned(future);
         self.runtime
-            .spawn(async move { answer.send(ended.await).is_ok() });
-        let ended = answered.recv().ok().flatten();
-        ended.ok_or(ArchiveError::Interrupted("the archiver is stopping"))
+            .spawn(async move { sender.send(result.await).is_ok() });
+        let result = receiver.recv().ok().flatten();
+        result.ok_or(ArchiveError::Interrupted("the archiver is stopping"))
     }
 
     /// Writes an object unless it already exists. Returns whether it was written.
@@ -211,7 +211,7 @@ impl Bucket {
 
     /// Returns the metadata of an object, if it exists.
     pub fn find(&self, name: &str) -> Result<Option<ObjectMeta>> {
-        self.call(Path::from(name), |store, path| async move {
+        self.small_request(Path::from(name), |store, path| async move {
             unless_missing(store.head(&path).await)
         })
     }
@@ -233,7 +233,7 @@ impl Bucket {
 
     /// Returns the full names of a directory's subdirectories, in sorted order.
     pub fn dirs(&self, dir: &str) -> Result<Vec<String>> {
-        let found = self.call(Path::from(dir), |store, path| async move {
+        let found = self.small_request(Path::from(dir), |store, path| async move {
             store.list_with_delimiter(Some(&path)).await
         })?;
         let mut dirs: Vec<String> = found.common_prefixes.into_iter().map(Into::into).collect();
@@ -251,10 +251,10 @@ impl Bucket {
 
     pub fn delete(&self, names: impl IntoIterator<Item = String>) -> Result<()> {
         let paths: Vec<Path> = names.into_iter().map(Path::from).collect();
-        for some in paths.chunks(DELETED_MAX) {
-            self.call(some.to_vec(), |store, some| async move {
-                let some = stream::iter(some).map(Ok).boxed();
-                let deleted = store.delete_stream(some).map(unless_missing);
+        for batch in paths.chunks(DELETE_BATCH_MAX) {
+            self.small_request(batch.to_vec(), |store, batch| async move {
+                let batch = stream::iter(batch).map(Ok).boxed();
+                let deleted = store.delete_stream(batch).map(unless_missing);
                 deleted.try_for_each(|_| future::ok(())).await
             })?;
         }
@@ -262,7 +262,11 @@ impl Bucket {
     }
 
     /// Runs a request that transfers little data.
-    fn call<I, T, F>(&self, input: I, request: fn(Arc<dyn ObjectStore>, I) -> F) -> Result<T>
+    fn small_request<I, T, F>(
+        &self,
+        input: I,
+        request: fn(Arc<dyn ObjectStore>, I) -> F,
+    ) -> Result<T>
     where
         I: Clone + Send + Sync + 'static,
         T: Send + 'static,

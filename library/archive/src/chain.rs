@@ -9,7 +9,7 @@ use crate::names::{LogObject, SegmentName, TimelineId};
 use crate::segment::Segment;
 
 /// The number of segments that are fetched concurrently.
-const FETCHED_MAX: usize = 32;
+const FETCH_BATCH_MAX: usize = 32;
 
 /// Downloads a list of objects in batches.
 pub(crate) struct Fetcher<'a> {
@@ -34,7 +34,7 @@ impl<'a> Fetcher<'a> {
         if self.fetched.is_empty() && !self.pending.is_empty() {
             // Merged segments are large, so they are fetched one at a time.
             let small = self.pending.iter().take_while(|object| !object.is_merged);
-            let count = small.take(FETCHED_MAX).count().max(1);
+            let count = small.take(FETCH_BATCH_MAX).count().max(1);
             let batch = Vec::from_iter(self.pending.drain(..count));
             let paths = Vec::from_iter(batch.iter().map(|object| object.path(self.timeline)));
             let contents = paths.iter().zip(self.bucket.get_all(&paths)?);

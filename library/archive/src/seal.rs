@@ -19,7 +19,7 @@ const SALT_BYTES: usize = 32;
 const KEY_BYTES_MIN: usize = 32;
 /// The size limit of a decompressed object, which prevents unbounded allocation. A segment holds a
 /// few MiB plus one command.
-const UNPACKED_BYTES_MAX: u64 = 1 << 30;
+const DECOMPRESSED_BYTES_MAX: u64 = 1 << 30;
 /// The fastest standard zstd level, which limits CPU usage on the leader.
 const LEVEL: i32 = 1;
 
@@ -80,15 +80,15 @@ pub(crate) fn random<const N: usize>() -> io::Result<[u8; N]> {
 }
 
 pub(crate) fn seal(key: Option<&Key>, name: &str, content: &[u8]) -> io::Result<Bytes> {
-    let mut packed = zstd::bulk::compress(content, LEVEL)?;
+    let mut compressed = zstd::bulk::compress(content, LEVEL)?;
     let mut object = match key {
-        None => [PLAIN, &packed[..]].concat(),
+        None => [PLAIN, &compressed[..]].concat(),
         Some(key) => {
             let salt = random::<SALT_BYTES>()?;
             let (key, nonce) = key.for_object(&salt, name);
-            let sealed = key.seal_in_place_append_tag(nonce, Aad::empty(), &mut packed);
+            let sealed = key.seal_in_place_append_tag(nonce, Aad::empty(), &mut compressed);
             sealed.map_err(|_| io::Error::other("object is too large to encrypt"))?;
-            [ENCRYPTED, &salt[..], &packed].concat()
+            [ENCRYPTED, &salt[..], &compressed].concat()
         }
     };
     object.extend(checksum(name, &object));
@@ -101,10 +101,10 @@ pub(crate) fn unseal(key: Option<&Key>, name: &str, object: &[u8]) -> Result<Byt
         .split_last_chunk()
         .filter(|(rest, sum)| checksum(name, rest) == **sum);
     let (rest, _) = intact.ok_or_else(|| corrupt("is corrupt: checksum mismatch"))?;
-    let unpacked = match (rest.split_first_chunk(), key) {
-        (Some((PLAIN, packed)), None) => unpack(packed),
+    let decompressed = match (rest.split_first_chunk(), key) {
+        (Some((PLAIN, compressed)), None) => decompress(compressed),
         (Some((ENCRYPTED, sealed)), Some(key)) => {
-            unpack(&decrypt(key, name, sealed).ok_or(ArchiveError::KeyMismatch(WRONG_KEY))?)
+            decompress(&decrypt(key, name, sealed).ok_or(ArchiveError::KeyMismatch(WRONG_KEY))?)
         }
         (Some((ENCRYPTED, _)), None) => return Err(ArchiveError::KeyMismatch(NEEDS_KEY)),
         // Reject unencrypted objects if a key is set. Otherwise, anyone with write access to the
@@ -112,25 +112,25 @@ pub(crate) fn unseal(key: Option<&Key>, name: &str, object: &[u8]) -> Result<Byt
         (Some((PLAIN, _)), Some(_)) => return Err(ArchiveError::KeyMismatch(HAS_NO_KEY)),
         _ => return Err(ArchiveError::unreadable(name, "unknown format")),
     };
-    unpacked.map_err(|error| ArchiveError::unreadable(name, error))
+    decompressed.map_err(|error| ArchiveError::unreadable(name, error))
 }
 
 fn decrypt(key: &Key, name: &str, sealed: &[u8]) -> Option<Vec<u8>> {
     let (salt, encrypted) = sealed.split_at_checked(SALT_BYTES)?;
     let (key, nonce) = key.for_object(salt, name);
-    let mut packed = encrypted.to_vec();
+    let mut compressed = encrypted.to_vec();
     let length = key
-        .open_in_place(nonce, Aad::empty(), &mut packed)
+        .open_in_place(nonce, Aad::empty(), &mut compressed)
         .ok()?
         .len();
-    packed.truncate(length);
-    Some(packed)
+    compressed.truncate(length);
+    Some(compressed)
 }
 
-fn unpack(packed: &[u8]) -> io::Result<Bytes> {
+fn decompress(compressed: &[u8]) -> io::Result<Bytes> {
     let mut content = Vec::new();
-    let mut unpacked = zstd::Decoder::with_buffer(packed)?.take(UNPACKED_BYTES_MAX);
-    unpacked.read_to_end(&mut content)?;
+    let mut decompressed = zstd::Decoder::with_buffer(compressed)?.take(DECOMPRESSED_BYTES_MAX);
+    decompressed.read_to_end(&mut content)?;
     Ok(content.into())
 }
 
@@ -179,18 +179,18 @@ mod tests {
         let other = Key::new(&[2; 32]);
         let object = seal(key.as_ref(), "name", CONTENT).expect("sealing should succeed");
         let plain = seal(None, "name", CONTENT).expect("sealing should succeed");
-        let shows = |object: &[u8]| object.windows(6).any(|window| window == b"secret");
-        assert!(shows(&plain) && !shows(&object));
+        let reveals_secret = |object: &[u8]| object.windows(6).any(|window| window == b"secret");
+        assert!(reveals_secret(&plain) && !reveals_secret(&object));
         let rest = &object[..object.len() - 4];
         let moved = [rest, &checksum("other", rest)].concat();
-        for (key, name, object, said) in [
+        for (key, name, object, expected) in [
             (None, "name", &object[..], NEEDS_KEY),
             (other.as_ref(), "name", &object, WRONG_KEY),
             (key.as_ref(), "other", &moved, WRONG_KEY),
             (key.as_ref(), "name", &plain, HAS_NO_KEY),
         ] {
-            let rejected = unseal(key, name, object).expect_err(said);
-            assert_eq!(rejected.to_string(), said);
+            let rejected = unseal(key, name, object).expect_err(expected);
+            assert_eq!(rejected.to_string(), expected);
         }
     }
 }

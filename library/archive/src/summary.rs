@@ -45,7 +45,7 @@ pub struct Span {
 
 impl fmt::Display for Contents {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|overview| overview.fmt(f))
+        self.0.iter().try_for_each(|summary| summary.fmt(f))
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, NaiveDateTime};
 
-const ADVICE: &str = "expected a time such as '2026-12-20 03:12:07' (in UTC), '2026-12-20 05:12:07 +02:00' or '10m \
+const HINT: &str = "expected a time such as '2026-12-20 03:12:07' (in UTC), '2026-12-20 05:12:07 +02:00' or '10m \
      ago'";
 use littleraft::Replica;
 use littleraft::internal::to_unix_nanos;
@@ -28,7 +28,7 @@ pub fn parse(text: &str) -> Result<SystemTime, String> {
             .and_then(|before| SystemTime::now().checked_sub(before)),
         None => date(text),
     };
-    time.ok_or_else(|| ADVICE.into())
+    time.ok_or_else(|| HINT.into())
 }
 
 fn date(text: &str) -> Option<SystemTime> {

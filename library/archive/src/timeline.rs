@@ -105,9 +105,9 @@ impl Bucket {
         let numbers = self.names(TIMELINES_DIR, |name| name.parse().ok())?;
         let read = |number| match self.read(&path(number)) {
             Err(ArchiveError::Corrupt { object, what }) if what != crate::error::MISSING => {
-                let advice = "its timeline cannot be identified; to continue without that timeline's \
+                let hint = "its timeline cannot be identified; to continue without that timeline's \
                      writes, move the object out of the archive";
-                Err(ArchiveError::corrupt(&object, format!("{what}; {advice}")))
+                Err(ArchiveError::corrupt(&object, format!("{what}; {hint}")))
             }
             read => read,
         };

@@ -27,9 +27,9 @@ const NO_PROVIDER: &str = "no rustls crypto provider is installed; enable the `t
     of littleraft-archive, or call `CryptoProvider::install_default` first";
 
 /// A store, and its path if it is a local directory.
-type Found = (Arc<dyn ObjectStore>, Option<PathBuf>);
+type StoreAndPath = (Arc<dyn ObjectStore>, Option<PathBuf>);
 
-pub(crate) fn store(url: &str) -> Result<Found, ArchiveError> {
+pub(crate) fn store(url: &str) -> Result<StoreAndPath, ArchiveError> {
     find(url).map_err(|error| ArchiveError::Url {
         url: redact(url),
         reason: explain(&*error),
@@ -45,12 +45,12 @@ fn redact(url: &str) -> String {
         // Hide everything after the scheme, because the `?` may be part of a password, or the `@`
         // may be part of a token in the query.
         _ if after.contains('@') => format!("{scheme}***"),
-        Some((_, place)) => format!("{scheme}***@{place}{query}"),
+        Some((_, location)) => format!("{scheme}***@{location}{query}"),
         None => format!("{scheme}{before}{query}"),
     }
 }
 
-fn find(text: &str) -> Result<Found, Box<dyn Error>> {
+fn find(text: &str) -> Result<StoreAndPath, Box<dyn Error>> {
     // `s3:/bucket` is a typo rather than a directory.
     let has_scheme = (text.split('/').next()).is_some_and(|first| first.contains(':'));
     // On Windows, an absolute path starts with a drive letter and a colon.
@@ -72,7 +72,7 @@ fn find(text: &str) -> Result<Found, Box<dyn Error>> {
     Ok((Arc::new(PrefixStore::new(cloud(&url)?, prefix)), None))
 }
 
-fn directory(path: &Path) -> Result<Found, Box<dyn Error>> {
+fn directory(path: &Path) -> Result<StoreAndPath, Box<dyn Error>> {
     let path = std::path::absolute(path)?;
     let path = path.canonicalize().unwrap_or(path);
     let files = LocalFileSystem::new()
@@ -132,9 +132,9 @@ fn check_variables<K: FromStr>(prefix: &str) -> Result<(), String> {
         if let (Some(name), Some(value)) = (name.to_str(), value.to_str())
             && name.starts_with(prefix)
             && name.to_ascii_lowercase().parse::<K>().is_ok()
-            && let Some(fault) = fault_of_variable(name, value)
+            && let Some(problem) = variable_problem(name, value)
         {
-            return Err(format!("{name} {fault}"));
+            return Err(format!("{name} {problem}"));
         }
     }
     Ok(())
@@ -142,14 +142,14 @@ fn check_variables<K: FromStr>(prefix: &str) -> Result<(), String> {
 
 /// Returns the problem with a variable, if any. The result never contains the value, which may be a
 /// secret.
-fn fault_of_variable(name: &str, value: &str) -> Option<&'static str> {
+fn variable_problem(name: &str, value: &str) -> Option<&'static str> {
     let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
     if has(&["SERVICE_ACCOUNT_KEY", "CERTIFICATE"]) {
         None
     } else if value.contains(char::is_control) {
         Some("contains a line break or another control character")
     } else if has(&["ENDPOINT", "BASE_URL"]) && !has(&["USE_"]) {
-        fault_of_endpoint(value)
+        endpoint_problem(value)
     } else if has(&["REGION", "ACCOUNT_NAME"]) && !is_name(value) {
         Some("may contain only letters, digits, dots, hyphens and underscores")
     } else {
@@ -157,7 +157,7 @@ fn fault_of_variable(name: &str, value: &str) -> Option<&'static str> {
     }
 }
 
-fn fault_of_endpoint(value: &str) -> Option<&'static str> {
+fn endpoint_problem(value: &str) -> Option<&'static str> {
     let is_valid = Url::parse(value).is_ok() && value.parse::<http::Uri>().is_ok();
     if value.contains(['@', '?']) {
         Some("must not contain credentials or a query")
@@ -217,8 +217,8 @@ mod tests {
             ("AZURE_USE_FABRIC_ENDPOINT", "true", true),
             ("GOOGLE_SERVICE_ACCOUNT_KEY", "{\n}", true),
         ] {
-            let fault = fault_of_variable(name, value);
-            assert_eq!(fault.is_none(), is_valid, "{name}={value:?}");
+            let problem = variable_problem(name, value);
+            assert_eq!(problem.is_none(), is_valid, "{name}={value:?}");
         }
     }
 }

@@ -37,25 +37,25 @@ pub(super) struct Choice {
 
 impl Candidate {
     /// Returns whether this timeline covers the target. Gaps are detected only during the replay.
-    pub fn has<M>(&self, wanted: &RecoveryTarget<M>, all: &[Self], now: SystemTime) -> bool {
+    pub fn has<M>(&self, target: &RecoveryTarget<M>, all: &[Self], now: SystemTime) -> bool {
         let Some(first) = self.snapshots.first() else {
             return false;
         };
-        match *wanted {
+        match *target {
             RecoveryTarget::Newest => !all.iter().any(|other| other.supersedes(self, now)),
-            RecoveryTarget::Revision(wanted, _) => {
-                (first.revision..=self.end.revision).contains(&wanted)
+            RecoveryTarget::Revision(revision, _) => {
+                (first.revision..=self.end.revision).contains(&revision)
             }
-            _ => self.translate(wanted) != Translation::Outside,
+            _ => self.translate(target) != Translation::Outside,
         }
     }
 
     /// Translates a target that is a time to cluster time.
-    fn translate<M>(&self, wanted: &RecoveryTarget<M>) -> Translation {
+    fn translate<M>(&self, target: &RecoveryTarget<M>) -> Translation {
         let (Some(first), last) = (self.snapshots.first(), self.end.until) else {
             return Translation::Outside;
         };
-        match *wanted {
+        match *target {
             RecoveryTarget::At(time) => self.clock.find(time, first.time, last),
             RecoveryTarget::ClusterTime(time) if (first.time..=last).contains(&nanos(time)) => {
                 Translation::Unique(nanos(time))
@@ -67,21 +67,21 @@ impl Candidate {
     /// Returns the start of the replay for a target that this timeline [covers](Self::has).
     pub fn start<M>(
         &self,
-        wanted: &RecoveryTarget<M>,
+        target: &RecoveryTarget<M>,
         since: Option<SystemTime>,
         bucket: &Bucket,
     ) -> Result<Choice> {
-        let time = match self.translate(wanted) {
+        let time = match self.translate(target) {
             Translation::Outside => None,
             Translation::Unique(time) => Some(time),
             Translation::Repeated(times) => Some(self.choose_running(times, bucket)?),
             Translation::Uncertain(times) => return Err(self.ambiguous_time(times)),
         };
         let mut snapshots = self.snapshots.iter().copied();
-        let snapshot = match (*wanted, time) {
+        let snapshot = match (*target, time) {
             (_, Some(time)) => snapshots.rfind(|snapshot| snapshot.time <= time),
-            (RecoveryTarget::Revision(wanted, _), _) => {
-                snapshots.rfind(|snapshot| snapshot.revision <= wanted)
+            (RecoveryTarget::Revision(revision, _), _) => {
+                snapshots.rfind(|snapshot| snapshot.revision <= revision)
             }
             _ => Some(self.newest_snapshot(since)),
         };
@@ -174,8 +174,8 @@ impl Candidate {
     /// Returns whether a segment that covers a recent target time is expected soon. Until that
     /// segment exists, an idle cluster cannot be distinguished from a cluster that is failing to
     /// archive its writes.
-    pub fn will_reach<M>(&self, wanted: &RecoveryTarget<M>, now: SystemTime) -> bool {
-        matches!(*wanted, RecoveryTarget::At(time) if self.ended() < time && time <= now)
+    pub fn will_reach<M>(&self, target: &RecoveryTarget<M>, now: SystemTime) -> bool {
+        matches!(*target, RecoveryTarget::At(time) if self.ended() < time && time <= now)
             && (now..now + WAIT_MAX).contains(&self.overdue_at())
     }
 }

@@ -27,9 +27,9 @@ impl Archive {
         Ok(self.choose(&RecoveryTarget::<()>::Newest)?.from.clock)
     }
 
-    pub(super) fn choose<M>(&self, wanted: &RecoveryTarget<M>) -> Result<Choice> {
+    pub(super) fn choose<M>(&self, target: &RecoveryTarget<M>) -> Result<Choice> {
         let timelines = self.bucket.timelines()?;
-        if let RecoveryTarget::BeginOf(id) = *wanted {
+        if let RecoveryTarget::BeginOf(id) = *target {
             return self.origin(find(&timelines, id)?);
         }
         loop {
@@ -37,15 +37,15 @@ impl Archive {
             // segment that was written before `now`.
             let now = (self.wall)();
             let all = self.candidates(&timelines)?;
-            match self.matching(&all, wanted, now)[..] {
-                [one] => return one.start(wanted, self.since, &self.bucket),
+            match self.matching(&all, target, now)[..] {
+                [candidate] => return candidate.start(target, self.since, &self.bucket),
                 [] if all
                     .iter()
-                    .any(|candidate| candidate.will_reach(wanted, now)) => {}
-                [] => return Err(self.target_not_found(&all, wanted)),
+                    .any(|candidate| candidate.will_reach(target, now)) => {}
+                [] => return Err(self.target_not_found(&all, target)),
                 // Keep waiting, because the ambiguity will be resolved if the other timelines
                 // remain unchanged for a little longer.
-                _ if self.matching(&all, wanted, now + WAIT_MAX).len() == 1 => {}
+                _ if self.matching(&all, target, now + WAIT_MAX).len() == 1 => {}
                 ref several => return Err(self.ambiguous(several)),
             }
             thread::sleep(POLL_INTERVAL);
@@ -56,18 +56,18 @@ impl Archive {
     fn matching<'a, M>(
         &self,
         all: &'a [Candidate],
-        wanted: &RecoveryTarget<M>,
+        target: &RecoveryTarget<M>,
         now: SystemTime,
     ) -> Vec<&'a Candidate> {
-        let having = Vec::from_iter(
+        let containing = Vec::from_iter(
             all.iter()
-                .filter(|candidate| candidate.has(wanted, all, now)),
+                .filter(|candidate| candidate.has(target, all, now)),
         );
-        let [one] = having[..] else {
-            return having;
+        let [chosen] = containing[..] else {
+            return containing;
         };
         let is_match = |candidate: &&Candidate| {
-            candidate.id == one.id || self.rivals(candidate, one, wanted, now)
+            candidate.id == chosen.id || self.competes_with(candidate, chosen, target, now)
         };
         all.iter().filter(is_match).collect()
     }
@@ -75,15 +75,15 @@ impl Archive {
     /// Returns whether the user may have meant the timeline `other`, although only `chosen`
     /// contains the target. For example, the cluster may have been restarted with empty disks by
     /// accident.
-    fn rivals<M>(
+    fn competes_with<M>(
         &self,
         other: &Candidate,
         chosen: &Candidate,
-        wanted: &RecoveryTarget<M>,
+        target: &RecoveryTarget<M>,
         now: SystemTime,
     ) -> bool {
         let is_restorable = !other.snapshots.is_empty();
-        match *wanted {
+        match *target {
             RecoveryTarget::Newest => !is_restorable && other.ended() > chosen.ended(),
             _ if !is_restorable => false,
             RecoveryTarget::At(time) => {
@@ -101,20 +101,20 @@ impl Archive {
             .origin
             .as_ref()
             .ok_or(ArchiveError::NotRestored(started_timeline.id))?;
-        let gone = || {
+        let deleted = || {
             ArchiveError::TargetNotFound(
                 "the timeline's origin has been deleted by retention".into(),
             )
         };
         let from = self.candidate(origin.timeline)?;
-        let from = from.ok_or_else(gone)?;
+        let from = from.ok_or_else(deleted)?;
         // If the snapshot has been thinned out, an earlier one leads to the same state.
         let snapshot = from
             .snapshots
             .iter()
             .rfind(|name| **name <= origin.snapshot);
         Ok(Choice {
-            snapshot: *snapshot.ok_or_else(gone)?,
+            snapshot: *snapshot.ok_or_else(deleted)?,
             from,
             started_timeline: Some(started_timeline.clone()),
             time: None,
@@ -148,20 +148,20 @@ impl Archive {
 
     fn ambiguous(&self, candidates: &[&Candidate]) -> ArchiveError {
         let timelines = candidates.iter().map(|candidate| &candidate.end.timeline);
-        match self.overviews(timelines) {
+        match self.summaries(timelines) {
             Ok(contents) => ArchiveError::Ambiguous(contents),
             Err(error) => error,
         }
     }
 
     /// Returns an error that explains why no timeline contains the target.
-    fn target_not_found<M>(&self, all: &[Candidate], wanted: &RecoveryTarget<M>) -> ArchiveError {
-        let in_cluster_time = matches!(wanted, RecoveryTarget::ClusterTime(_));
-        let shown = |of: &Candidate, time| {
+    fn target_not_found<M>(&self, all: &[Candidate], target: &RecoveryTarget<M>) -> ArchiveError {
+        let in_cluster_time = matches!(target, RecoveryTarget::ClusterTime(_));
+        let shown = |candidate: &Candidate, time| {
             if in_cluster_time {
                 system_time(time)
             } else {
-                of.clock.at(time)
+                candidate.clock.at(time)
             }
         };
         let spans = all.iter().filter_map(|candidate| {
@@ -174,7 +174,7 @@ impl Archive {
         let Some((first, last)) = spans.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))) else {
             return ArchiveError::Empty(self.bucket.url.to_string());
         };
-        let (RecoveryTarget::At(time) | RecoveryTarget::ClusterTime(time)) = *wanted else {
+        let (RecoveryTarget::At(time) | RecoveryTarget::ClusterTime(time)) = *target else {
             return ArchiveError::TargetNotFound("no timeline contains this revision".into());
         };
         let shown = Utc(time);

@@ -58,18 +58,18 @@ impl Archive {
         if timelines.is_empty() {
             return Err(ArchiveError::Empty(self.bucket.url.to_string()));
         }
-        self.overviews(timelines.iter())
+        self.summaries(timelines.iter())
     }
 
-    pub(super) fn overviews<'a>(
+    pub(super) fn summaries<'a>(
         &self,
         timelines: impl Iterator<Item = &'a Timeline>,
     ) -> Result<Contents> {
-        let overviews = timelines.map(|timeline| self.overview(timeline));
-        overviews.collect::<Result<_>>().map(Contents)
+        let summaries = timelines.map(|timeline| self.summary(timeline));
+        summaries.collect::<Result<_>>().map(Contents)
     }
 
-    fn overview(&self, timeline: &Timeline) -> Result<TimelineSummary> {
+    fn summary(&self, timeline: &Timeline) -> Result<TimelineSummary> {
         let id = timeline.id;
         let snapshots = self.bucket.snapshots(timeline.id)?;
         let (log, log_bytes) = self.bucket.log(id)?;
@@ -82,7 +82,7 @@ impl Archive {
         let mut ends_with_gap = false;
         for run in runs(log) {
             let span = self.span(id, &run, &snapshots, &clock)?;
-            ends_with_gap = span.as_ref().is_none_or(|(_, is_cut)| *is_cut);
+            ends_with_gap = span.as_ref().is_none_or(|(_, has_gap)| *has_gap);
             spans.extend(span.map(|(span, _)| span));
         }
         let parts = self.bucket.list(&id.parts())?;
@@ -120,18 +120,18 @@ impl Archive {
         else {
             return Ok(None);
         };
-        let whole = |segment| match self.bucket.end_of(timeline, segment) {
+        let intact_end = |segment| match self.bucket.end_of(timeline, segment) {
             Err(ArchiveError::Corrupt { .. }) => Ok(None),
             end => end.map(|end| Some(end).filter(|last| !last.is_gap())),
         };
-        let (end, is_cut) = match (whole(last)?, earlier.last()) {
-            (None, Some(previous)) => (whole(*previous)?, true),
+        let (end, ends_with_gap) = match (intact_end(last)?, earlier.last()) {
+            (None, Some(previous)) => (intact_end(*previous)?, true),
             (end, _) => (end, false),
         };
         let span = end.filter(|end| end.until >= first.time).map(|end| Span {
             time_range: clock.at(first.time)..=clock.at(end.until),
             revisions: first.revision..=end.revision,
         });
-        Ok(span.map(|span| (span, is_cut)))
+        Ok(span.map(|span| (span, ends_with_gap)))
     }
 }

@@ -46,27 +46,27 @@ impl Archive {
     pub fn replay<M: RawStateMachine>(
         &self,
         mut new: impl FnMut() -> io::Result<M>,
-        wanted: RecoveryTarget<M>,
+        target: RecoveryTarget<M>,
     ) -> Result<PastState<M>> {
-        self.replay_with(&mut new, wanted)
+        self.replay_with(&mut new, target)
     }
 
     /// This is not generic over `new`, because an inherited snapshot makes it recursive.
     pub(super) fn replay_with<M: RawStateMachine>(
         &self,
         new: &mut dyn FnMut() -> io::Result<M>,
-        wanted: RecoveryTarget<M>,
+        target: RecoveryTarget<M>,
     ) -> Result<PastState<M>> {
         let Choice {
             from,
             snapshot,
             started_timeline,
             time,
-        } = self.choose(&wanted)?;
+        } = self.choose(&target)?;
         let origin = started_timeline
             .as_ref()
             .and_then(|timeline| timeline.origin.as_ref());
-        let goal = match (wanted, origin, time) {
+        let goal = match (target, origin, time) {
             (_, Some(origin), _) => Goal::Index(origin.index),
             (_, _, Some(time)) => Goal::Time(time),
             (RecoveryTarget::Revision(revision, read), ..) => Goal::Revision(revision, read),
@@ -79,7 +79,7 @@ impl Archive {
             Ok((replay, snapshot, until))
         };
         let (mut replay, mut snapshot, until) = pass(&goal)?;
-        if let Goal::Revision(wanted, read) = goal {
+        if let Goal::Revision(revision, read) = goal {
             // The state at a revision includes any subsequent entries that do not increase the
             // revision, such as permission changes.
             if goal.is_met_by(&replay) {
@@ -87,13 +87,13 @@ impl Archive {
                 drop(replay);
                 (replay, snapshot, _) = pass(&last)?;
             }
-            if read(replay.machine()) != wanted {
-                let why = "the requested revision has not been archived yet, or a single log entry \
+            if read(replay.machine()) != revision {
+                let reason = "the requested revision has not been archived yet, or a single log entry \
                      advanced the state past that revision";
-                return Err(ArchiveError::TargetNotFound(why.into()));
+                return Err(ArchiveError::TargetNotFound(reason.into()));
             }
         }
-        let time = match (wanted, origin, goal) {
+        let time = match (target, origin, goal) {
             (RecoveryTarget::At(time), ..) => time,
             (_, Some(origin), _) => system_time(origin.time),
             (.., Goal::Time(time)) => from.clock.at(time),

@@ -158,7 +158,7 @@ impl<M: RawStateMachine> Archiver<M> {
         if self.stopping.is_cancelled() {
             return;
         }
-        let led = leads(&self.replica);
+        let was_leader = leads(&self.replica);
         let applied = self.replica.status().applied;
         self.flush(FLUSH_TIMEOUT);
         self.stopping.cancel();
@@ -167,7 +167,7 @@ impl<M: RawStateMachine> Archiver<M> {
         while !self.task.is_finished() && started_at.elapsed() < self.drain_timeout {
             thread::sleep(POLL_INTERVAL / 5);
         }
-        if !self.task.is_finished() || (led && !self.progress.has(0, applied)) {
+        if !self.task.is_finished() || (was_leader && !self.progress.has(0, applied)) {
             let error = self.progress.status().error;
             let reason = error.map_or_else(String::new, |message| format!(": {message}"));
             tracing::warn!("stopping before the last writes are archived{reason}");
@@ -195,7 +195,7 @@ impl<M: RawStateMachine> Job<M> {
 
     /// Monitors the archive until this replica becomes the leader.
     fn follow(&self) {
-        self.progress.follows();
+        self.progress.set_following();
         // The monitor runs on its own thread, so that a slow request by the monitor does not delay
         // archiving when this replica becomes the leader.
         let _monitor = Monitor::start(self)
@@ -215,7 +215,7 @@ impl<M: RawStateMachine> Job<M> {
             .clamp(Duration::from_millis(10), Duration::from_secs(1));
         let mut backoff = Backoff::new(unit / 2, unit * 5);
         while self.is_writing() {
-            self.progress.leads(cluster_time(&self.replica));
+            self.progress.set_leading(cluster_time(&self.replica));
             let wanted = self.progress.wanted();
             if let Err(error) = self.write(&mut writer, &mut backoff) {
                 self.progress.failed(&error);
@@ -241,11 +241,11 @@ impl<M: RawStateMachine> Job<M> {
     /// store.
     fn write<'a>(
         &'a self,
-        former: &mut Option<Writer<'a, M>>,
+        previous: &mut Option<Writer<'a, M>>,
         backoff: &mut Backoff,
     ) -> Result<()> {
-        let writer = Writer::take_over(self, former)?;
-        let writer = former.insert(writer);
+        let writer = Writer::take_over(self, previous)?;
+        let writer = previous.insert(writer);
         while self.is_writing() {
             let started_at = Instant::now();
             let has_caught_up = writer.step()?;

@@ -89,7 +89,7 @@ fn downtimes(bucket: &Bucket, own: TimelineId, now: u64) -> Result<Vec<Range<u64
         return Ok(Vec::new());
     };
     // A running cluster starts an object in every merge window, or idle interval if that is longer.
-    let usual = bucket.merge_policy.window.min(end.retention / 2) + 2 * end.idle_interval;
+    let max_interval = bucket.merge_policy.window.min(end.retention / 2) + 2 * end.idle_interval;
     let (log, _) = bucket.log(own)?;
     let starts = log.iter().map(|object| object.first.from);
     // The `begin` segment has no start time.
@@ -97,7 +97,7 @@ fn downtimes(bucket: &Bucket, own: TimelineId, now: u64) -> Result<Vec<Range<u64
     times.sort_unstable();
     let periods = times.windows(2).map(|pair| pair[0]..pair[1]);
     Ok(periods
-        .filter(|period| period.end - period.start > usual)
+        .filter(|period| period.end - period.start > max_interval)
         .collect())
 }
 
@@ -139,17 +139,17 @@ fn expire(bucket: &Bucket, timeline: TimelineId, until: u64, now: u64) -> Result
     let mut old = bucket.snapshots(timeline)?;
     let is_usable = |name: &&SnapshotName| name.time <= until && !name.is_inherited;
     let usable = Vec::from_iter(old.iter().filter(is_usable).copied());
-    let Some(kept) = newest_stable(&usable, now) else {
+    let Some(retained) = newest_stable(&usable, now) else {
         return Ok(());
     };
-    old.retain(|snapshot| snapshot.is_inherited || *snapshot < kept);
-    let kept: Manifest = if old.is_empty() {
-        bucket.read(&kept.path(timeline))?
+    old.retain(|snapshot| snapshot.is_inherited || *snapshot < retained);
+    let retained: Manifest = if old.is_empty() {
+        bucket.read(&retained.path(timeline))?
     } else {
-        bucket.verify_snapshot(timeline, kept)?
+        bucket.verify_snapshot(timeline, retained)?
     };
     bucket.delete(old.iter().map(|snapshot| snapshot.path(timeline)))?;
-    remove_before(bucket, timeline, kept.started_at, kept.first)
+    remove_before(bucket, timeline, retained.started_at, retained.first)
 }
 
 /// Deletes the parts of snapshots that were started before `started_at`, and the segments and clock

@@ -75,10 +75,10 @@ impl Snapshots {
             _ => return,
         };
         self.next = next.unwrap_or_else(|error| {
-            let pause = self.failed.map_or(job.lag_multiple(RETRY), |(_, pause)| {
-                pause.saturating_mul(2)
+            let backoff = self.failed.map_or(job.lag_multiple(RETRY), |(_, backoff)| {
+                backoff.saturating_mul(2)
             });
-            self.failed = Some((Instant::now(), pause.min(job.lag_multiple(RETRY_MAX))));
+            self.failed = Some((Instant::now(), backoff.min(job.lag_multiple(RETRY_MAX))));
             tracing::warn!("cannot archive a snapshot, retrying: {error}");
             job.progress.failed(&error);
             job.progress.finished(Work::Snapshot, Some(&error));
@@ -103,7 +103,10 @@ impl Snapshots {
             }
             cluster_time(&job.replica).saturating_sub(newest.time) >= duration_nanos(interval)
         });
-        is_old && self.failed.is_none_or(|(at, pause)| at.elapsed() >= pause)
+        is_old
+            && self
+                .failed
+                .is_none_or(|(at, backoff)| at.elapsed() >= backoff)
     }
 
     /// Writes the manifest of the uploaded snapshot, once the segments cover the snapshot's time.

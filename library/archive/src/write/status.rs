@@ -81,15 +81,15 @@ pub(super) enum Check {
 
 /// The progress that the writer shares with other threads.
 pub(super) struct Progress {
-    patience: Duration,
-    known: Mutex<ProgressState>,
+    tolerated_lag: Duration,
+    state: Mutex<ProgressState>,
 }
 
 #[derive(Default)]
 struct ProgressState {
     /// When the archive was last up to date, or when this replica became the leader. It is `None`
     /// on a follower.
-    fresh_at: Option<Instant>,
+    up_to_date_at: Option<Instant>,
     /// The cluster time up to which the archive is complete.
     complete_until: u64,
     /// The newest restorable time. In an idle cluster, it can be earlier than `complete_until`.
@@ -113,70 +113,70 @@ struct ProgressState {
 impl Progress {
     pub fn new(max_lag: Duration) -> Arc<Self> {
         Arc::new(Self {
-            patience: max_lag.saturating_mul(LAG_TOLERANCE),
-            known: Mutex::default(),
+            tolerated_lag: max_lag.saturating_mul(LAG_TOLERANCE),
+            state: Mutex::default(),
         })
     }
 
     pub fn status(&self) -> Status {
-        let known = self.known();
-        let is_behind = known
-            .fresh_at
-            .is_some_and(|at| at.elapsed() > self.patience);
-        let behind_since = is_behind.then_some(known.complete_until);
-        let failing = known.failures.iter().find(|(count, _)| *count > 1);
+        let state = self.state();
+        let is_behind = state
+            .up_to_date_at
+            .is_some_and(|at| at.elapsed() > self.tolerated_lag);
+        let behind_since = is_behind.then_some(state.complete_until);
+        let failing = state.failures.iter().find(|(count, _)| *count > 1);
         Status {
-            is_writer: known.fresh_at.is_some(),
-            behind_since: behind_since.or(known.missing_since).map(system_time),
-            last_snapshot: known.last_snapshot.map(system_time),
-            error: known.error.clone(),
-            corruption: known.corruption.iter().find_map(Clone::clone),
+            is_writer: state.up_to_date_at.is_some(),
+            behind_since: behind_since.or(state.missing_since).map(system_time),
+            last_snapshot: state.last_snapshot.map(system_time),
+            error: state.error.clone(),
+            corruption: state.corruption.iter().find_map(Clone::clone),
             maintenance_error: failing.map(|(_, error)| error.clone()),
             ..Status::default()
         }
     }
 
-    pub fn follows(&self) {
-        *self.known() = ProgressState::default();
+    pub fn set_following(&self) {
+        *self.state() = ProgressState::default();
     }
 
     /// Records a follower's observation: the time since which the archive lags, and the reason.
     pub fn observed(&self, lag: Option<(u64, String)>) {
-        let mut known = self.known();
-        (known.missing_since, known.error) = lag.unzip();
+        let mut state = self.state();
+        (state.missing_since, state.error) = lag.unzip();
     }
 
-    pub fn leads(&self, now: u64) {
-        let mut known = self.known();
-        if known.fresh_at.is_none() {
-            known.missing_since = None;
-            known.error = None;
-            known.fresh_at = Some(Instant::now());
-            known.complete_until = now;
+    pub fn set_leading(&self, now: u64) {
+        let mut state = self.state();
+        if state.up_to_date_at.is_none() {
+            state.missing_since = None;
+            state.error = None;
+            state.up_to_date_at = Some(Instant::now());
+            state.complete_until = now;
         }
     }
 
     /// Records the end of the chain, and the time of the newest snapshot.
     pub fn archived(&self, end: &ChainEnd, snapshot: u64) {
-        let mut known = self.known();
-        known.restorable_time = end.until;
-        known.restorable_index = end.last.0.index;
-        known.complete_until = end.until;
-        known.last_snapshot = Some(snapshot);
+        let mut state = self.state();
+        state.restorable_time = end.until;
+        state.restorable_index = end.last.0.index;
+        state.complete_until = end.until;
+        state.last_snapshot = Some(snapshot);
     }
 
     /// Records that the archive contained all applied entries at cluster time `now`. `at` is the
     /// instant at which `now` was read.
-    pub fn is_up_to_date(&self, now: u64, at: Instant) {
-        let mut known = self.known();
-        known.fresh_at = Some(at);
-        known.error = None;
-        known.complete_until = known.complete_until.max(now);
+    pub fn set_up_to_date(&self, now: u64, at: Instant) {
+        let mut state = self.state();
+        state.up_to_date_at = Some(at);
+        state.error = None;
+        state.complete_until = state.complete_until.max(now);
     }
 
     pub fn failed(&self, error: &dyn std::error::Error) {
         tracing::debug!("archiving failed, retrying: {error}");
-        self.known().error = Some(error.to_string());
+        self.state().error = Some(error.to_string());
     }
 
     /// Records the result of a check, and logs the problem that it has found, if any.
@@ -184,36 +184,36 @@ impl Progress {
         if let Some(problem) = &problem {
             tracing::warn!("the archive is corrupt: {problem}; run `archive verify` for details");
         }
-        self.known().corruption[check as usize] = problem;
+        self.state().corruption[check as usize] = problem;
     }
 
     pub fn finished(&self, work: Work, error: Option<&dyn std::error::Error>) {
-        let failures = &mut self.known().failures[work as usize];
+        let failures = &mut self.state().failures[work as usize];
         let failed = error.map(|error| (failures.0.saturating_add(1), error.to_string()));
         *failures = failed.unwrap_or_default();
     }
 
     pub fn want(&self, time: u64) {
-        self.known().wanted = time;
+        self.state().wanted = time;
     }
 
     pub fn wanted(&self) -> u64 {
-        self.known().wanted
+        self.state().wanted
     }
 
     pub fn wake_up(&self) {
-        self.known().is_woken = true;
+        self.state().is_woken = true;
     }
 
     pub fn take_wake_up(&self) -> bool {
-        std::mem::take(&mut self.known().is_woken)
+        std::mem::take(&mut self.state().is_woken)
     }
 
     /// Returns whether the archive covers both `time` and `index`. The time alone is not enough,
     /// because cluster time may be behind the archive after a restart.
     pub fn has(&self, time: u64, index: u64) -> bool {
-        let known = self.known();
-        known.restorable_time >= time && known.restorable_index >= index
+        let state = self.state();
+        state.restorable_time >= time && state.restorable_index >= index
     }
 
     /// Logs warnings while the archive lags. The writer thread cannot log them, because it may be
@@ -221,7 +221,7 @@ impl Progress {
     pub async fn warn(self: Arc<Self>) {
         let mut warned: Option<Instant> = None;
         loop {
-            tokio::time::sleep((self.patience / LAG_TOLERANCE).max(Duration::from_millis(10)))
+            tokio::time::sleep((self.tolerated_lag / LAG_TOLERANCE).max(Duration::from_millis(10)))
                 .await;
             let status = self.status();
             let Some(since) = status.behind_since.filter(|_| status.is_writer) else {
@@ -232,10 +232,10 @@ impl Progress {
             };
             if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
                 let slow = "the store is slow, or the first snapshot is still being uploaded";
-                let why = status.error.as_deref().unwrap_or(slow);
+                let reason = status.error.as_deref().unwrap_or(slow);
                 tracing::warn!(
                     "nothing has been archived since {}, but the cluster still accepts writes: \
-                     {why}",
+                     {reason}",
                     Utc(since)
                 );
                 warned = Some(Instant::now());
@@ -243,7 +243,7 @@ impl Progress {
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, ProgressState> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, ProgressState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

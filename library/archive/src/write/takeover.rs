@@ -27,7 +27,7 @@ impl<M: RawStateMachine> Job<M> {
     pub(super) fn find_timeline(&self) -> Result<(Timeline, Option<ChainEnd>)> {
         let timelines = self.bucket.timelines()?;
         let cluster = self.replica.status().cluster_id;
-        let mut perhaps = None;
+        let mut fallback = None;
         for timeline in timelines
             .iter()
             .rev()
@@ -43,12 +43,12 @@ impl<M: RawStateMachine> Job<M> {
             match log_match.transpose()? {
                 Some(LogMatch::Same) => return Ok((timeline.clone(), end)),
                 Some(LogMatch::Unknown) | None => {
-                    perhaps = perhaps.or(Some((timeline.clone(), end)))
+                    fallback = fallback.or(Some((timeline.clone(), end)))
                 }
                 Some(LogMatch::Other) => {}
             }
         }
-        perhaps.map_or_else(|| Ok((self.create_timeline(&timelines)?, None)), Ok)
+        fallback.map_or_else(|| Ok((self.create_timeline(&timelines)?, None)), Ok)
     }
 
     /// Returns the newest timeline whose last entry matches an entry that this replica has applied.

@@ -41,14 +41,14 @@ pub(super) fn thin(bucket: &Bucket, timeline: TimelineId, now: u64) -> Result<()
 }
 
 /// Deletes each of the `redundant` snapshots after reading everything that replaces it, which is
-/// the snapshot `kept` and the segments in between.
+/// the snapshot `retained` and the segments in between.
 fn delete_reachable(
     bucket: &Bucket,
     timeline: TimelineId,
-    kept: SnapshotName,
+    retained: SnapshotName,
     redundant: &[SnapshotName],
 ) -> Result<()> {
-    let first = bucket.verify_snapshot(timeline, kept)?.first;
+    let first = bucket.verify_snapshot(timeline, retained)?.first;
     let mut chain = Chain::new(bucket, timeline, first);
     for snapshot in redundant {
         while chain.expected.number < snapshot.segment {

@@ -40,17 +40,17 @@ pub(super) struct Writer<'a, M: RawStateMachine> {
 }
 
 impl<'a, M: RawStateMachine> Writer<'a, M> {
-    /// Creates a writer that resumes from the state in the store. If this replica's `former` writer
+    /// Creates a writer that resumes from the state in the store. If this replica's `previous` writer
     /// failed while writing the same run of segments, the new writer continues that writer's
     /// snapshot upload. If the upload restarted after every failure, a large snapshot might never
     /// complete on an unreliable store.
-    pub fn take_over(job: &'a Job<M>, former: &mut Option<Self>) -> Result<Self> {
+    pub fn take_over(job: &'a Job<M>, previous: &mut Option<Self>) -> Result<Self> {
         let (timeline, end) = job.find_timeline()?;
         let end = match end {
             Some(end) => end,
             None => job.begin(&timeline)?,
         };
-        Self::resume(job, timeline, end, former)
+        Self::resume(job, timeline, end, previous)
     }
 
     /// Continues a timeline after `end`.
@@ -58,12 +58,12 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         job: &'a Job<M>,
         timeline: Timeline,
         end: ChainEnd,
-        former: &mut Option<Self>,
+        previous: &mut Option<Self>,
     ) -> Result<Self> {
         if job.bucket.find(&timeline.path())?.is_none() {
             // The timeline's record has disappeared from the store, so the parts of an unfinished
             // snapshot may have disappeared too.
-            *former = None;
+            *previous = None;
             job.bucket.create(&timeline.path(), &timeline)?;
         }
         let clock = SampleFilter::resume(job.bucket.samples(timeline.id)?.pop(), end.clock);
@@ -72,8 +72,8 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
             (writer.timeline.id, writer.end.run) == (timeline.id, end.run)
                 && writer.end.name <= end.name
         };
-        let former = former.take().filter(continues);
-        let tasks = former.map(|writer| (writer.snapshots, writer.maintenance));
+        let previous = previous.take().filter(continues);
+        let tasks = previous.map(|writer| (writer.snapshots, writer.maintenance));
         let (mut snapshots, maintenance) = tasks.unwrap_or_default();
         snapshots.newest = newest.filter(|name| {
             name.segment >= end.run && (name.is_inherited || name.time <= end.until)
@@ -107,7 +107,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         self.snapshots.publish(job, self.timeline.id, &self.end)?;
         self.publish_progress();
         if has_caught_up && self.snapshots.newest.is_some() {
-            job.progress.is_up_to_date(now, started_at);
+            job.progress.set_up_to_date(now, started_at);
         }
         Ok(has_caught_up)
     }
