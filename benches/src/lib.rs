@@ -2,14 +2,14 @@
 //! three-process cluster.
 
 mod child;
+mod cluster;
 mod figures;
-mod group;
 mod options;
 mod report;
 mod transfer;
 
 pub use child::{Counter, WriteStats, run_replica_if_child};
+pub use cluster::{Group, Member, MemberStatus};
 pub use figures::{Spread, median};
-pub use group::{Group, Member, MemberStatus};
 pub use options::Options;
 pub use report::{Bound, Report};
