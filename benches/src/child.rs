@@ -24,7 +24,7 @@ use crate::transfer::transfer_snapshot;
 pub(crate) const SUBCOMMAND: &str = "be-replica";
 const COMMAND_BYTES: usize = 64;
 /// The interval at which a client retries its write until there is a leader.
-const PROBE_EVERY: Duration = Duration::from_millis(5);
+const PROBE_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The results of a write workload.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +38,7 @@ pub struct WriteStats {
     /// The 99th percentile of the latency, in microseconds.
     pub p99_us: f64,
     /// WAL syncs in this process per acknowledged write.
-    pub flushes: f64,
+    pub syncs: f64,
 }
 
 /// If this process was started as a replica, runs the replica until stdin is closed and then exits.
@@ -69,34 +69,30 @@ fn serve_as_witness(id: u64, members: &str, dir: &Path) {
         .expect("witness should start");
     for line in io::stdin().lock().lines() {
         assert_eq!(line.expect("failed to read from stdin"), "status");
-        tell(&status(&replica.status()));
+        respond(&status(&replica.status()));
     }
 }
 
 fn serve(id: u64, members: &str, dir: &Path, witness: Option<u64>) {
-    let flushes = Arc::new(AtomicU64::new(0));
+    let syncs = Arc::new(AtomicU64::new(0));
     let mut config = Config::default();
     config.witnesses.extend(witness.map(ReplicaId));
     let replica = Replica::<Counter>::builder(id)
         .members((1..).zip(members.split(',')))
         .config(config)
         .data_dir(dir)
-        .disk(CountingDisk(flushes.clone()))
+        .disk(CountingDisk(syncs.clone()))
         .start(|| Counter(0))
         .expect("replica should start");
     let background = Arc::new(AtomicBool::new(false));
     for line in io::stdin().lock().lines() {
         let line = line.expect("failed to read from stdin");
         let words: Vec<&str> = line.split(' ').collect();
-        let answer = match words[..] {
+        let response = match words[..] {
             ["status"] => status(&replica.status()),
-            ["run", operation, clients, millis] => run(
-                &replica,
-                &flushes,
-                operation,
-                number(clients),
-                number(millis),
-            ),
+            ["run", operation, clients, millis] => {
+                run(&replica, &syncs, operation, number(clients), number(millis))
+            }
             ["snapshot"] => json!(transfer_snapshot().as_micros() as u64),
             ["write-once"] => write_once(&replica),
             ["cpu"] => cpu_micros(),
@@ -105,14 +101,14 @@ fn serve(id: u64, members: &str, dir: &Path, witness: Option<u64>) {
             ["probe"] => probe(&replica),
             _ => panic!("unknown command: {line}"),
         };
-        tell(&answer);
+        respond(&response);
     }
 }
 
-fn tell(answer: &Value) {
+fn respond(response: &Value) {
     let mut out = io::stdout().lock();
-    let told = writeln!(out, "{answer}").and_then(|()| out.flush());
-    told.expect("failed to write to stdout");
+    let written = writeln!(out, "{response}").and_then(|()| out.flush());
+    written.expect("failed to write to stdout");
 }
 
 fn number(word: &str) -> u64 {
@@ -132,12 +128,12 @@ fn status(status: &Status) -> Value {
 /// Measures an operation from `clients` concurrent clients, each with one request in flight.
 fn run(
     replica: &Replica<Counter>,
-    flushes: &AtomicU64,
+    syncs: &AtomicU64,
     operation: &str,
     clients: u64,
     millis: u64,
 ) -> Value {
-    let before = flushes.load(Relaxed);
+    let before = syncs.load(Relaxed);
     let started_at = Instant::now();
     let until = started_at + Duration::from_millis(millis);
     let mut micros: Vec<f64> = thread::scope(|scope| {
@@ -150,14 +146,14 @@ fn run(
             .collect()
     });
     let seconds = started_at.elapsed().as_secs_f64();
-    let flushed = flushes.load(Relaxed) - before;
+    let synced = syncs.load(Relaxed) - before;
     micros.sort_by(f64::total_cmp);
     json!({
         "count": micros.len(),
         "rate": micros.len() as f64 / seconds,
         "median_us": median(micros.clone()),
         "p99_us": micros[micros.len() * 99 / 100],
-        "flushes": flushed as f64 / micros.len() as f64,
+        "flushes": synced as f64 / micros.len() as f64,
     })
 }
 
@@ -223,15 +219,15 @@ fn end(background: &AtomicBool) -> Value {
 /// Proposes a command at fixed intervals, without waiting for earlier commands to complete, until
 /// one of them is acknowledged.
 fn probe(replica: &Replica<Counter>) -> Value {
-    let mut under_way = Vec::new();
+    let mut in_flight = Vec::new();
     let mut next = Instant::now();
     loop {
         if Instant::now() >= next {
-            under_way.push(replica.propose(Bytes::from_static(&[1; COMMAND_BYTES])));
-            next += PROBE_EVERY;
+            in_flight.push(replica.propose(Bytes::from_static(&[1; COMMAND_BYTES])));
+            next += PROBE_INTERVAL;
         }
-        while let Some(ended) = under_way.iter().position(|pending| pending.is_ready()) {
-            if under_way.swap_remove(ended).wait().is_ok() {
+        while let Some(ended) = in_flight.iter().position(|pending| pending.is_ready()) {
+            if in_flight.swap_remove(ended).wait().is_ok() {
                 return json!({});
             }
         }
@@ -273,13 +269,13 @@ struct CountingDisk(Arc<AtomicU64>);
 
 struct CountingFile {
     file: Arc<dyn DiskFile>,
-    flushes: Arc<AtomicU64>,
+    syncs: Arc<AtomicU64>,
 }
 
 impl CountingDisk {
     fn counting(&self, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
-        let flushes = self.0.clone();
-        Arc::new(CountingFile { file, flushes })
+        let syncs = self.0.clone();
+        Arc::new(CountingFile { file, syncs })
     }
 }
 
@@ -318,7 +314,7 @@ impl DiskFile for CountingFile {
         self.file.read_at(buffer, offset)
     }
     fn sync_data(&self) -> io::Result<()> {
-        self.flushes.fetch_add(1, Relaxed);
+        self.syncs.fetch_add(1, Relaxed);
         self.file.sync_data()
     }
     fn reserve(&self, bytes: u64) -> io::Result<()> {

@@ -19,7 +19,7 @@ const REPLICAS: u64 = 3;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Three replicas with their own directories, which are deleted when this value is dropped.
-pub struct Group {
+pub struct Cluster {
     program: PathBuf,
     members: Vec<Member>,
     addresses: String,
@@ -38,7 +38,7 @@ pub struct Member {
 #[derive(Clone, Copy, Debug)]
 pub struct MemberStatus {
     /// Whether the member is the leader.
-    pub leads: bool,
+    pub is_leader: bool,
     /// The ID of its leader, or 0 if it has none.
     pub leader: u64,
     /// The current term.
@@ -49,7 +49,7 @@ pub struct MemberStatus {
     pub applied: u64,
 }
 
-impl Group {
+impl Cluster {
     /// Starts a cluster with its data directories in `dir`, or in the system's temporary directory
     /// if `dir` is `None`.
     pub fn start(dir: Option<PathBuf>) -> Self {
@@ -59,12 +59,12 @@ impl Group {
     /// Like [`start`](Self::start), but optionally makes the last replica a witness.
     pub fn start_with(dir: Option<PathBuf>, has_witness: bool) -> Self {
         let program = std::env::current_exe().expect("current executable should have a path");
-        Self::start_of(program, dir, has_witness)
+        Self::start_program(program, dir, has_witness)
     }
 
     /// Like [`start_with`](Self::start_with), but runs the replicas from `program`, which must be
     /// one of these benchmarks.
-    pub fn start_of(program: PathBuf, dir: Option<PathBuf>, has_witness: bool) -> Self {
+    pub fn start_program(program: PathBuf, dir: Option<PathBuf>, has_witness: bool) -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let name = format!(
             "little-raft-bench-{}-{}",
@@ -72,7 +72,7 @@ impl Group {
             COUNT.fetch_add(1, Relaxed)
         );
         let dir = dir.unwrap_or_else(std::env::temp_dir).join(name);
-        let mut group = Self {
+        let mut cluster = Self {
             program,
             members: Vec::new(),
             addresses: free_addresses(),
@@ -80,21 +80,21 @@ impl Group {
             has_witness,
         };
         for id in 1..=REPLICAS {
-            let member = group.spawn(id);
-            group.members.push(member);
+            let member = cluster.spawn(id);
+            cluster.members.push(member);
         }
-        group.leader();
-        group
+        cluster.leader();
+        cluster
     }
 
     /// Waits until all members follow one leader, and returns its id.
     pub fn leader(&mut self) -> u64 {
-        self.wait_for("a common leader", |standings| {
-            let leader = standings[0].leader;
-            let agreed = standings
+        self.wait_for("a common leader", |statuses| {
+            let leader = statuses[0].leader;
+            let agreed = statuses
                 .iter()
-                .all(|s| s.leader == leader && s.term == standings[0].term);
-            (leader != 0 && agreed && standings[leader as usize - 1].leads).then_some(leader)
+                .all(|status| status.leader == leader && status.term == statuses[0].term);
+            (leader != 0 && agreed && statuses[leader as usize - 1].is_leader).then_some(leader)
         })
     }
 
@@ -103,10 +103,10 @@ impl Group {
         let leader = self.leader() as usize - 1;
         let committed = self.members[leader].status().committed;
         let writers = self.writers().count();
-        self.wait_for("all members to catch up", |standings| {
-            standings[..writers]
+        self.wait_for("all members to catch up", |statuses| {
+            statuses[..writers]
                 .iter()
-                .all(|s| s.applied >= committed)
+                .all(|status| status.applied >= committed)
                 .then_some(())
         });
     }
@@ -177,21 +177,20 @@ impl Group {
     fn wait_for<T>(&mut self, what: &str, condition: impl Fn(&[MemberStatus]) -> Option<T>) -> T {
         let started_at = Instant::now();
         loop {
-            let standings: Vec<MemberStatus> =
-                self.members.iter_mut().map(Member::status).collect();
-            if let Some(found) = condition(&standings) {
+            let statuses: Vec<MemberStatus> = self.members.iter_mut().map(Member::status).collect();
+            if let Some(found) = condition(&statuses) {
                 return found;
             }
             assert!(
                 started_at.elapsed() < TIMEOUT,
-                "timed out waiting for {what}: {standings:?}"
+                "timed out waiting for {what}: {statuses:?}"
             );
             thread::sleep(Duration::from_millis(20));
         }
     }
 }
 
-impl Drop for Group {
+impl Drop for Cluster {
     fn drop(&mut self) {
         for member in &mut self.members {
             member.kill();
@@ -203,13 +202,13 @@ impl Drop for Group {
 impl Member {
     /// Returns the member's status.
     pub fn status(&mut self) -> MemberStatus {
-        let answer = self.send_request("status");
+        let response = self.send_request("status");
         MemberStatus {
-            leads: answer["leads"] == true,
-            leader: integer(&answer["leader"]),
-            term: integer(&answer["term"]),
-            committed: integer(&answer["committed"]),
-            applied: integer(&answer["applied"]),
+            is_leader: response["leads"] == true,
+            leader: integer(&response["leader"]),
+            term: integer(&response["term"]),
+            committed: integer(&response["committed"]),
+            applied: integer(&response["applied"]),
         }
     }
 
@@ -226,14 +225,15 @@ impl Member {
 
     /// Like [`write`](Self::write), but also for `read`, `read-at-least`, `read-stale` and `query`.
     pub fn run(&mut self, operation: &str, clients: u64, time: Duration) -> WriteStats {
-        let answer = self.send_request(&format!("run {operation} {clients} {}", time.as_millis()));
-        let number = |name: &str| answer[name].as_f64().expect("value should be a number");
+        let response =
+            self.send_request(&format!("run {operation} {clients} {}", time.as_millis()));
+        let number = |name: &str| response[name].as_f64().expect("value should be a number");
         WriteStats {
             count: number("count"),
             rate: number("rate"),
             median_us: number("median_us"),
             p99_us: number("p99_us"),
-            flushes: number("flushes"),
+            syncs: number("flushes"),
         }
     }
 
@@ -310,6 +310,6 @@ fn free_addresses() -> String {
         .collect();
     let addresses = sockets
         .iter()
-        .map(|s| s.local_addr().expect("bound").to_string());
+        .map(|socket| socket.local_addr().expect("bound").to_string());
     addresses.collect::<Vec<_>>().join(",")
 }

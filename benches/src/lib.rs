@@ -9,7 +9,7 @@ mod report;
 mod transfer;
 
 pub use child::{Counter, WriteStats, run_replica_if_child};
-pub use cluster::{Group, Member, MemberStatus};
+pub use cluster::{Cluster, Member, MemberStatus};
 pub use figures::{Spread, median};
 pub use options::Options;
 pub use report::{Bound, Report};

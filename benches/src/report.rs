@@ -52,7 +52,7 @@ impl Report {
     }
 
     /// Prints a line, unless the report is JSON.
-    pub fn say(&self, line: &str) {
+    pub fn print(&self, line: &str) {
         if !self.json {
             println!("{line}");
         }
@@ -60,7 +60,7 @@ impl Report {
 
     /// Reports a measurement without a threshold.
     pub fn figure(&mut self, name: &str, unit: &str, spread: Spread) {
-        self.say(&format!("{name:<44} {spread} {unit}"));
+        self.print(&format!("{name:<44} {spread} {unit}"));
         let Spread { median, low, high } = spread;
         let value = json!({ "unit": unit, "median": median, "low": low, "high": high });
         self.figures.insert(name.into(), value);
@@ -72,7 +72,7 @@ impl Report {
         self.missed += u32::from(!met);
         let verdict = if met { "met" } else { "MISSED" };
         let bound = bound.text();
-        self.say(&format!(
+        self.print(&format!(
             "{name:<44} {spread} {unit}, bar {bound}: {verdict}"
         ));
         let Spread { median, low, high } = spread;

@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use littleraft_benches::{Group, Options, Report, Spread, run_replica_if_child};
+use littleraft_benches::{Cluster, Options, Report, Spread, run_replica_if_child};
 
 /// The operations, each with its numbers of clients.
 const WORKLOADS: [(&str, &[u64]); 5] = [
@@ -24,7 +24,7 @@ const IDLE_TIME: Duration = Duration::from_secs(4);
 
 /// A cluster of one build, and its measurements by name and unit.
 struct Side<'a> {
-    group: Group,
+    cluster: Cluster,
     samples: &'a mut BTreeMap<(String, &'static str), Vec<f64>>,
 }
 
@@ -43,7 +43,7 @@ fn main() -> ExitCode {
     // that stay constant for the lifetime of a cluster.
     for _ in 0..options.or("--starts", 5) {
         let sides = [(&before, &mut old), (&after, &mut new)].map(|(program, samples)| Side {
-            group: Group::start_of(program.clone(), options.find("--dir"), false),
+            cluster: Cluster::start_program(program.clone(), options.find("--dir"), false),
             samples,
         });
         measure(sides, &options);
@@ -63,10 +63,10 @@ fn main() -> ExitCode {
 
 fn measure(mut sides: [Side<'_>; 2], options: &Options) {
     let time = Duration::from_secs_f64(options.or("--seconds", 0.2));
-    let cpu_before = sides.each_mut().map(|side| side.group.cpu_time());
+    let cpu_before = sides.each_mut().map(|side| side.cluster.cpu_time());
     thread::sleep(IDLE_TIME);
     for (side, before) in sides.iter_mut().zip(cpu_before) {
-        let share = (side.group.cpu_time() - before).div_duration_f64(IDLE_TIME);
+        let share = (side.cluster.cpu_time() - before).div_duration_f64(IDLE_TIME);
         side.record("idle CPU time", "ms/s", share * 1e3);
     }
     for _ in 0..options.or("--rounds", 4) {
@@ -81,7 +81,7 @@ fn measure(mut sides: [Side<'_>; 2], options: &Options) {
         sides.reverse();
     }
     for side in &mut sides {
-        let transfer = side.group.at(1).transfer_snapshot();
+        let transfer = side.cluster.at(1).transfer_snapshot();
         side.record("snapshot transfer at 150 ms", "s", transfer.as_secs_f64());
     }
     sides.iter_mut().for_each(Side::fail_over);
@@ -89,10 +89,10 @@ fn measure(mut sides: [Side<'_>; 2], options: &Options) {
 
 impl Side<'_> {
     fn run(&mut self, operation: &str, clients: u64, time: Duration) {
-        let leader = self.group.leader();
-        let cpu_before = self.group.cpu_time();
-        let stats = self.group.at(leader).run(operation, clients, time);
-        let cpu_micros = (self.group.cpu_time() - cpu_before).as_secs_f64() * 1e6;
+        let leader = self.cluster.leader();
+        let cpu_before = self.cluster.cpu_time();
+        let stats = self.cluster.at(leader).run(operation, clients, time);
+        let cpu_micros = (self.cluster.cpu_time() - cpu_before).as_secs_f64() * 1e6;
         for (figure, unit, value) in [
             ("median", "us", stats.median_us),
             ("p99", "us", stats.p99_us),
@@ -108,10 +108,10 @@ impl Side<'_> {
     }
 
     fn fail_over(&mut self) {
-        let leader = self.group.leader();
+        let leader = self.cluster.leader();
         let started_at = Instant::now();
-        self.group.at(leader).kill();
-        let follower = self.group.at(leader % 3 + 1);
+        self.cluster.at(leader).kill();
+        let follower = self.cluster.at(leader % 3 + 1);
         follower.probe();
         follower.wait_for_probe();
         self.record("failover", "ms", started_at.elapsed().as_secs_f64() * 1e3);

@@ -11,10 +11,10 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use littleraft_benches::{Bound, Group, Options, Report, Spread, run_replica_if_child};
+use littleraft_benches::{Bound, Cluster, Options, Report, Spread, run_replica_if_child};
 
-const BAR_MILLIS: f64 = 700.0;
-const CRASH_BAR_MILLIS: f64 = 50.0;
+const PAUSE_MILLIS_MAX: f64 = 700.0;
+const CRASH_MILLIS_MAX: f64 = 50.0;
 /// The number of clients that write before the fault. An idle cluster would recover unrealistically
 /// fast.
 const CLIENTS: u64 = 4;
@@ -31,31 +31,31 @@ fn main() -> ExitCode {
     let options = Options::from_command_line();
     let mut report = Report::new("failover", &options);
     let dir = options.find::<PathBuf>("--dir");
-    let mut group = Group::start_with(dir, options.has("--witness"));
+    let mut cluster = Cluster::start_with(dir, options.has("--witness"));
     if options.has("--no-faults") {
-        no_faults(&mut group, &mut report, &options);
+        no_faults(&mut cluster, &mut report, &options);
     } else if options.has("--paused-follower") {
-        paused_follower(&mut group, &mut report, &options);
+        paused_follower(&mut cluster, &mut report, &options);
     } else {
-        measure_failovers(&mut group, &mut report, options.or("--rounds", 7));
+        measure_failovers(&mut cluster, &mut report, options.or("--rounds", 7));
     }
-    drop(group);
+    drop(cluster);
     report.finish()
 }
 
-fn measure_failovers(group: &mut Group, report: &mut Report, rounds: u32) {
+fn measure_failovers(cluster: &mut Cluster, report: &mut Report, rounds: u32) {
     let mut killed = Vec::new();
     let mut paused = Vec::new();
     for _ in 0..rounds {
-        killed.push(gap(group, Fault::Kill));
-        paused.push(gap(group, Fault::Pause));
+        killed.push(gap(cluster, Fault::Kill));
+        paused.push(gap(cluster, Fault::Pause));
     }
-    let bound = Bound::AtMost(BAR_MILLIS);
+    let bound = Bound::AtMost(PAUSE_MILLIS_MAX);
     report.bar(
         "kill -9 of the leader to the next write",
         "ms",
         Spread::of(&killed),
-        Bound::AtMost(CRASH_BAR_MILLIS),
+        Bound::AtMost(CRASH_MILLIS_MAX),
     );
     report.bar(
         "SIGSTOP of the leader to the next write",
@@ -67,29 +67,29 @@ fn measure_failovers(group: &mut Group, report: &mut Report, rounds: u32) {
 
 /// Kills or pauses the leader, and returns the milliseconds until each of the other replicas has
 /// acknowledged a new write. Restores the old leader afterward.
-fn gap(group: &mut Group, fault: Fault) -> f64 {
-    group.settle();
-    let leader = group.leader();
-    group.at(leader).begin_load(CLIENTS);
+fn gap(cluster: &mut Cluster, fault: Fault) -> f64 {
+    cluster.settle();
+    let leader = cluster.leader();
+    cluster.at(leader).begin_load(CLIENTS);
     thread::sleep(UNDER_LOAD);
-    let others: Vec<u64> = group.writers().filter(|id| *id != leader).collect();
+    let others: Vec<u64> = cluster.writers().filter(|id| *id != leader).collect();
     let started_at = Instant::now();
     match fault {
-        Fault::Kill => group.at(leader).kill(),
-        Fault::Pause => group.at(leader).pause(),
+        Fault::Kill => cluster.at(leader).kill(),
+        Fault::Pause => cluster.at(leader).pause(),
     }
     for id in &others {
-        group.at(*id).probe();
+        cluster.at(*id).probe();
     }
     for id in &others {
-        group.at(*id).wait_for_probe();
+        cluster.at(*id).wait_for_probe();
     }
     let waited = started_at.elapsed();
     match fault {
-        Fault::Kill => group.restart(leader),
+        Fault::Kill => cluster.restart(leader),
         Fault::Pause => {
-            group.at(leader).resume();
-            group.at(leader).end_load();
+            cluster.at(leader).resume();
+            cluster.at(leader).end_load();
         }
     }
     waited.as_secs_f64() * 1e3
@@ -97,20 +97,20 @@ fn gap(group: &mut Group, fault: Fault) -> f64 {
 
 /// Measures the throughput with a paused follower, relative to the throughput with all three
 /// replicas.
-fn paused_follower(group: &mut Group, report: &mut Report, options: &Options) {
+fn paused_follower(cluster: &mut Cluster, report: &mut Report, options: &Options) {
     const TIME: Duration = Duration::from_secs(2);
     let clients = options.or("--clients", 64);
     let mut with_all = Vec::new();
     let mut with_two = Vec::new();
     for _ in 0..options.or("--rounds", 7) {
-        group.settle();
-        let leader = group.leader();
-        with_all.push(group.at(leader).write(clients, TIME).rate);
-        let mut followers = group.ids().filter(|id| *id != leader);
+        cluster.settle();
+        let leader = cluster.leader();
+        with_all.push(cluster.at(leader).write(clients, TIME).rate);
+        let mut followers = cluster.ids().filter(|id| *id != leader);
         let follower = followers.next().expect("cluster should have a follower");
-        group.at(follower).pause();
-        with_two.push(group.at(leader).write(clients, TIME).rate);
-        group.at(follower).resume();
+        cluster.at(follower).pause();
+        with_two.push(cluster.at(leader).write(clients, TIME).rate);
+        cluster.at(follower).resume();
     }
     report.figure("rate with all three", "writes/s", Spread::of(&with_all));
     report.figure("with a follower paused", "writes/s", Spread::of(&with_two));
@@ -123,20 +123,20 @@ fn paused_follower(group: &mut Group, report: &mut Report, options: &Options) {
 }
 
 /// Checks that the term does not change under full load.
-fn no_faults(group: &mut Group, report: &mut Report, options: &Options) {
+fn no_faults(cluster: &mut Cluster, report: &mut Report, options: &Options) {
     let minutes: f64 = options.or("--minutes", 5.0);
-    let leader = group.leader();
-    let before = group.at(leader).status();
-    group.at(leader).begin_load(options.or("--clients", 64));
+    let leader = cluster.leader();
+    let before = cluster.at(leader).status();
+    cluster.at(leader).begin_load(options.or("--clients", 64));
     let started_at = Instant::now();
     let time = Duration::from_secs_f64(minutes * 60.0);
     while started_at.elapsed() < time {
         thread::sleep(Duration::from_secs(1).min(time));
     }
-    let terms = group.ids().map(|id| group.at(id).status().term);
+    let terms = cluster.ids().map(|id| cluster.at(id).status().term);
     let elections = terms.max().expect("cluster should have members") - before.term;
-    let writes = group.at(leader).status().committed - before.committed;
-    group.at(leader).end_load();
+    let writes = cluster.at(leader).status().committed - before.committed;
+    cluster.at(leader).end_load();
     let rate = writes as f64 / started_at.elapsed().as_secs_f64();
     report.figure("rate meanwhile", "writes/s", Spread::of(&[rate]));
     report.figure("for", "minutes", Spread::of(&[minutes]));

@@ -22,7 +22,7 @@ const FILE_BYTES: u64 = 16 << 20;
 #[derive(Clone, Copy)]
 pub struct Round {
     pub trip_us: f64,
-    pub flush_us: f64,
+    pub sync_us: f64,
     pub both_us: f64,
 }
 
@@ -43,10 +43,12 @@ impl Floor {
         let name = format!("little-raft-floor-{}", std::process::id());
         let dir = dir.unwrap_or_else(std::env::temp_dir).join(name);
         std::fs::create_dir_all(&dir).expect("failed to create the directory");
-        let mut probes: Vec<Probe> = (0..PROCESSES).map(|at| Probe::start(&dir, at)).collect();
-        let addresses: Vec<String> = probes.iter_mut().map(Probe::hear).collect();
-        for (at, probe) in probes.iter_mut().enumerate() {
-            probe.tell(&addresses[(at + 1) % PROCESSES]);
+        let mut probes: Vec<Probe> = (0..PROCESSES)
+            .map(|index| Probe::start(&dir, index))
+            .collect();
+        let addresses: Vec<String> = probes.iter_mut().map(Probe::receive).collect();
+        for (index, probe) in probes.iter_mut().enumerate() {
+            probe.send(&addresses[(index + 1) % PROCESSES]);
         }
         Self { probes, dir }
     }
@@ -55,14 +57,15 @@ impl Floor {
     /// three per-process medians.
     pub fn measure(&mut self, time: Duration) -> Round {
         for probe in &mut self.probes {
-            probe.tell(&time.as_millis().to_string());
+            probe.send(&time.as_millis().to_string());
         }
         let results: Vec<Vec<f64>> = self.probes.iter_mut().map(Probe::read_figures).collect();
-        let of = |figure: usize| median(results.iter().map(|figures| figures[figure]).collect());
+        let median_of =
+            |figure: usize| median(results.iter().map(|figures| figures[figure]).collect());
         Round {
-            trip_us: of(0),
-            flush_us: of(1),
-            both_us: of(2),
+            trip_us: median_of(0),
+            sync_us: median_of(1),
+            both_us: median_of(2),
         }
     }
 }
@@ -78,11 +81,11 @@ impl Drop for Floor {
 }
 
 impl Probe {
-    fn start(dir: &Path, at: usize) -> Self {
+    fn start(dir: &Path, index: usize) -> Self {
         let program = std::env::current_exe().expect("current executable should have a path");
         let mut process = Command::new(program)
             .arg(SUBCOMMAND)
-            .arg(dir.join(at.to_string()))
+            .arg(dir.join(index.to_string()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -96,11 +99,11 @@ impl Probe {
         }
     }
 
-    fn tell(&mut self, line: &str) {
+    fn send(&mut self, line: &str) {
         writeln!(self.input, "{line}").expect("probe should be running");
     }
 
-    fn hear(&mut self) -> String {
+    fn receive(&mut self) -> String {
         let mut line = String::new();
         self.output
             .read_line(&mut line)
@@ -109,7 +112,7 @@ impl Probe {
     }
 
     fn read_figures(&mut self) -> Vec<f64> {
-        let line = self.hear();
+        let line = self.receive();
         line.split(' ')
             .map(|word| word.parse().expect("probe should print numbers"))
             .collect()
@@ -141,8 +144,8 @@ fn probe(path: &Path) -> io::Result<()> {
     stream.set_nodelay(true)?;
     for line in lines {
         let millis = line?.parse().expect("parent should send a duration");
-        let [trip, flush, both] = run(&mut stream, &file, Duration::from_millis(millis))?;
-        println!("{trip} {flush} {both}");
+        let [trip, sync, both] = run(&mut stream, &file, Duration::from_millis(millis))?;
+        println!("{trip} {sync} {both}");
     }
     Ok(())
 }
@@ -175,8 +178,8 @@ fn echo(listener: TcpListener) {
 /// for the two steps combined.
 fn run(stream: &mut TcpStream, file: &File, time: Duration) -> io::Result<[f64; 3]> {
     let mut trips = Vec::new();
-    let mut flushes = Vec::new();
-    let mut boths = Vec::new();
+    let mut syncs = Vec::new();
+    let mut totals = Vec::new();
     let mut message = [1; TRIP_BYTES];
     let page = [2; WRITE_BYTES];
     let mut offset = 0;
@@ -190,11 +193,11 @@ fn run(stream: &mut TcpStream, file: &File, time: Duration) -> io::Result<[f64; 
         file.sync_data()?;
         let ended = Instant::now();
         trips.push(micros(between - started_at));
-        flushes.push(micros(ended - between));
-        boths.push(micros(ended - started_at));
+        syncs.push(micros(ended - between));
+        totals.push(micros(ended - started_at));
         offset = (offset + WRITE_BYTES as u64) % FILE_BYTES;
     }
-    Ok([median(trips), median(flushes), median(boths)])
+    Ok([median(trips), median(syncs), median(totals)])
 }
 
 fn micros(time: Duration) -> f64 {

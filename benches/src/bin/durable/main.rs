@@ -11,9 +11,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use floor::Floor;
-use littleraft_benches::{Bound, Group, Options, Report, Spread, WriteStats, run_replica_if_child};
+use littleraft_benches::{
+    Bound, Cluster, Options, Report, Spread, WriteStats, run_replica_if_child,
+};
 
-const BAR: f64 = 2.5;
+const FLOOR_RATIO_MAX: f64 = 2.5;
 const FOLLOWER_LAG_MAX_MS: f64 = 2.0;
 /// The client counts to measure. Each client has one write in flight at a time.
 const CLIENTS: [u64; 3] = [1, 64, 256];
@@ -28,17 +30,17 @@ fn main() -> ExitCode {
     let time = Duration::from_secs_f64(options.or("--seconds", 0.4));
     let dir = options.find("--dir");
     let mut floor = Floor::prepare(dir.clone());
-    let mut group = Group::start(dir);
-    let leader = group.leader();
-    group.at(leader).write(CLIENTS[1], time); // Warm up, so that the first WAL segments are allocated.
+    let mut cluster = Cluster::start(dir);
+    let leader = cluster.leader();
+    cluster.at(leader).write(CLIENTS[1], time); // Warm up, so that the first WAL segments are allocated.
     let mut floors = Vec::new();
     let mut lags = Vec::new();
     let mut results = vec![Vec::new(); CLIENTS.len()];
     for _ in 0..rounds {
         floors.push(floor.measure(time));
-        lags.push(group.follower_lag().as_secs_f64() * 1e3);
+        lags.push(cluster.follower_lag().as_secs_f64() * 1e3);
         for (clients, results) in CLIENTS.iter().zip(&mut results) {
-            results.push(group.at(leader).write(*clients, time));
+            results.push(cluster.at(leader).write(*clients, time));
         }
     }
     let mut report = Report::new("durable", &options);
@@ -59,7 +61,7 @@ fn summarize(report: &mut Report, floors: &[floor::Round], results: &[Vec<WriteS
     report.figure(
         "floor: write and flush",
         "us",
-        Spread::of(&of(|round| round.flush_us)),
+        Spread::of(&of(|round| round.sync_us)),
     );
     report.figure("floor: both", "us", Spread::of(&floor));
     for (clients, results) in CLIENTS.iter().zip(results) {
@@ -68,16 +70,20 @@ fn summarize(report: &mut Report, floors: &[floor::Round], results: &[Vec<WriteS
         report.figure(
             &name("acknowledged"),
             "writes/s",
-            Spread::of(&of(|p| p.rate)),
+            Spread::of(&of(|stats| stats.rate)),
         );
-        report.figure(&name("median"), "us", Spread::of(&of(|p| p.median_us)));
+        report.figure(
+            &name("median"),
+            "us",
+            Spread::of(&of(|stats| stats.median_us)),
+        );
         report.figure(
             &name("99th percentile"),
             "us",
-            Spread::of(&of(|p| p.p99_us)),
+            Spread::of(&of(|stats| stats.p99_us)),
         );
-        let flushes = Spread::of(&of(|p| p.flushes));
-        report.figure(&name("leader's flushes per write"), "", flushes);
+        let syncs = Spread::of(&of(|stats| stats.syncs));
+        report.figure(&name("leader's flushes per write"), "", syncs);
     }
     let medians: Vec<f64> = results[0].iter().map(|result| result.median_us).collect();
     let ratio = Spread::of_ratios(&medians, &floor);
@@ -85,6 +91,6 @@ fn summarize(report: &mut Report, floors: &[floor::Round], results: &[Vec<WriteS
         "1 client's median over the floor",
         "times",
         ratio,
-        Bound::AtMost(BAR),
+        Bound::AtMost(FLOOR_RATIO_MAX),
     );
 }

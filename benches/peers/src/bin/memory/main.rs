@@ -89,17 +89,17 @@ impl Runtimes {
 
 fn measure_openraft(runtimes: &Runtimes, clients: u64, time: Duration) -> f64 {
     let own = runtimes.openraft.as_ref().unwrap_or(&runtimes.clients);
-    let group = own.block_on(openraft_side::Group::start());
+    let cluster = own.block_on(openraft_side::Cluster::start());
     let rate = runtimes
         .clients
-        .block_on(rate(clients, time, group.leader()));
-    own.block_on(group.stop());
+        .block_on(rate(clients, time, cluster.leader()));
+    own.block_on(cluster.stop());
     rate
 }
 
 async fn measure_ours(clients: u64, time: Duration) -> f64 {
-    let group = our_side::Group::start().await;
-    rate(clients, time, group.leader()).await
+    let cluster = our_side::Cluster::start().await;
+    rate(clients, time, cluster.leader()).await
 }
 
 /// A client that waits until its write is acknowledged.

@@ -59,11 +59,11 @@ impl fmt::Display for Nothing {
 type Replica = Raft<Types, Machine>;
 
 /// The cluster. Its first replica is the leader.
-pub struct Group {
+pub struct Cluster {
     replicas: Vec<Replica>,
 }
 
-impl Group {
+impl Cluster {
     pub async fn start() -> Self {
         let config = Config {
             // Use ten times the timeouts of openraft's benchmark, because shorter timeouts cause
@@ -155,8 +155,8 @@ impl RaftNetworkV2<Types> for Link {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let answer = self.to.append_entries(request).await;
-        answer.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
+        let response = self.to.append_entries(request).await;
+        response.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }
 
     async fn vote(
@@ -164,8 +164,8 @@ impl RaftNetworkV2<Types> for Link {
         request: VoteRequest<Types>,
         _: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let answer = self.to.vote(request).await;
-        answer.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
+        let response = self.to.vote(request).await;
+        response.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }
 
     async fn full_snapshot(
@@ -175,8 +175,8 @@ impl RaftNetworkV2<Types> for Link {
         _: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        let answer = self.to.install_full_snapshot(vote, snapshot).await;
-        answer.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))
+        let response = self.to.install_full_snapshot(vote, snapshot).await;
+        response.map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))
     }
 }
 
@@ -199,9 +199,9 @@ impl LogInner {
         self.purged.map_or(0, |purged| purged.index + 1)
     }
 
-    fn place(&self, index: u64) -> usize {
-        let place = index.saturating_sub(self.first()) as usize;
-        place.min(self.entries.len())
+    fn position(&self, index: u64) -> usize {
+        let position = index.saturating_sub(self.first()) as usize;
+        position.min(self.entries.len())
     }
 }
 
@@ -221,8 +221,8 @@ impl RaftLogReader<Types> for Log {
             Bound::Excluded(index) => *index,
             Bound::Unbounded => u64::MAX,
         };
-        let from = inner.place(from);
-        let to = inner.place(to);
+        let from = inner.position(from);
+        let to = inner.position(to);
         Ok(inner.entries.range(from..to.max(from)).cloned().collect())
     }
 
@@ -264,15 +264,15 @@ impl RaftLogStorage<Types> for Log {
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<Types>>) -> Result<(), io::Error> {
         let mut inner = self.inner.lock().unwrap();
-        let keep = inner.place(last.map_or(0, |last| last.index + 1));
+        let keep = inner.position(last.map_or(0, |last| last.index + 1));
         inner.entries.truncate(keep);
         Ok(())
     }
 
     async fn purge(&mut self, upto: LogIdOf<Types>) -> Result<(), io::Error> {
         let mut inner = self.inner.lock().unwrap();
-        let gone = inner.place(upto.index + 1);
-        inner.entries.drain(..gone);
+        let purged_count = inner.position(upto.index + 1);
+        inner.entries.drain(..purged_count);
         inner.purged = Some(upto);
         Ok(())
     }

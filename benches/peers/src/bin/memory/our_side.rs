@@ -12,11 +12,11 @@ use littleraft::{Context, Replica};
 use crate::Client;
 
 /// The cluster.
-pub struct Group {
+pub struct Cluster {
     replicas: Vec<Replica<Machine>>,
 }
 
-impl Group {
+impl Cluster {
     pub async fn start() -> Self {
         let hub = MemoryCluster::new();
         let replicas = (1..=3u64).map(|id| {
@@ -28,11 +28,11 @@ impl Group {
                 .expect("replica should start")
         });
         let replicas = replicas.collect();
-        let group = Self { replicas };
-        while group.find_leader().is_none() {
+        let cluster = Self { replicas };
+        while cluster.find_leader().is_none() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        group
+        cluster
     }
 
     pub fn leader(&self) -> Leader {
