@@ -1,17 +1,19 @@
 //! The kinds of corruption that self-healing repairs.
 
-use std::{fmt, io};
+use std::io;
 
 use super::start::StartError;
 use super::{StopReason, StorageError};
 
 /// Corruption that a member has found, with its description.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Corruption {
     /// The log is corrupt.
+    #[error("{0}")]
     Log(String),
     /// A snapshot or the state of a durable state machine is missing or corrupt.
+    #[error("{0}")]
     State(String),
 }
 
@@ -53,14 +55,6 @@ impl Corruption {
         match self {
             Self::Log(text) => StopReason::Corrupt(text.as_str().into()),
             Self::State(text) => StopReason::CorruptState(text.as_str().into()),
-        }
-    }
-}
-
-impl fmt::Display for Corruption {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Log(text) | Self::State(text) => f.write_str(text),
         }
     }
 }

@@ -117,7 +117,8 @@ pub struct Status {
 /// transfers leadership or, if no other replica is eligible, rejects proposals with
 /// `DiskFull` or
 /// `ApplyPaused`, depending on the error.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("applying is paused at index {index} until a retry succeeds: {message}")]
 #[non_exhaustive]
 pub struct ApplyError {
     /// The index that is being applied, committed or restored.
@@ -137,18 +138,6 @@ impl ApplyError {
             kind,
             message,
         }
-    }
-}
-
-impl std::error::Error for ApplyError {}
-
-impl std::fmt::Display for ApplyError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { index, message, .. } = self;
-        write!(
-            f,
-            "applying is paused at index {index} until a retry succeeds: {message}"
-        )
     }
 }
 
