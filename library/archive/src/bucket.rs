@@ -24,6 +24,7 @@ use crate::seal::{Key, seal, unseal};
 const WARNING_INTERVAL: Duration = Duration::from_secs(20);
 /// The maximum number of objects per delete request.
 const DELETE_BATCH_MAX: usize = 1_000;
+const PART_BYTES: usize = 8 << 20;
 
 /// A request that applies the timeouts itself, because its duration depends on the size of the
 /// data.
@@ -56,6 +57,8 @@ pub(crate) struct Bucket {
     /// Whether [`create`](Self::create) only pretends to succeed.
     pub is_dry_run: bool,
     pub merge_policy: MergePolicy,
+    /// The uncompressed size of each part of a snapshot, except the last.
+    pub part_bytes: usize,
     /// Whether a request has succeeded. Earlier failures are not retried, because they suggest a
     /// wrong endpoint, region or bucket.
     has_succeeded: Arc<AtomicBool>,
@@ -85,6 +88,7 @@ impl Bucket {
             timeouts: Timeouts::OTHER,
             is_dry_run: false,
             merge_policy: MergePolicy::DEFAULT,
+            part_bytes: PART_BYTES,
             has_succeeded: Arc::default(),
             warned_at: Arc::default(),
             store,

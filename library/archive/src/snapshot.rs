@@ -9,9 +9,6 @@ use minicbor::{Decode, Encode};
 use crate::bucket::Bucket;
 use crate::names::{SegmentName, TimelineId};
 
-/// The uncompressed size of a part.
-const PART_BYTES: usize = if cfg!(test) { 1 << 10 } else { 8 << 20 };
-
 /// The metadata of a snapshot.
 #[derive(Clone, Copy, Debug, Encode, Decode)]
 pub(crate) struct Manifest {
@@ -106,10 +103,11 @@ impl Upload {
 
 impl Write for Upload {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.part.len() == PART_BYTES {
+        let part_bytes = self.parts.bucket.part_bytes;
+        if self.part.len() == part_bytes {
             self.store()?;
         }
-        let count = bytes.len().min(PART_BYTES - self.part.len());
+        let count = bytes.len().min(part_bytes - self.part.len());
         self.part.extend_from_slice(&bytes[..count]);
         Ok(count)
     }

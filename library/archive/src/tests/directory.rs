@@ -8,7 +8,7 @@ use super::*;
 fn existing_file_is_not_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("parent/archive");
-    let archive = Archive::open(root.to_str().unwrap()).unwrap();
+    let archive = with_small_parts(Archive::open(root.to_str().unwrap()).unwrap());
     assert!(archive.bucket.create("first", &1u64).unwrap());
     // This is what a writer leaves behind if it is killed before it syncs the directories.
     let file = root.join("outer/inner/second");

@@ -26,7 +26,7 @@ impl Host {
     fn start(store: &FaultyStore, settings: Settings, fault: Fault) -> Self {
         let store = store.route();
         let dir = tempfile::tempdir().unwrap();
-        let archive = Archive::in_store(store.clone()).unwrap();
+        let archive = with_small_parts(Archive::in_store(store.clone()).unwrap());
         let data_dir = dir.path().join("data");
         let mut timelines = archive.bucket.timelines().unwrap().into_iter();
         let has_run = |timeline: &Timeline| archive.bucket.end(timeline.id).unwrap().is_some();

@@ -52,6 +52,7 @@ fn serve(handle: fn(usize, &mut Connection) -> io::Result<()>) -> AmazonS3Builde
 fn bucket(store: AmazonS3Builder) -> Bucket {
     let store = Arc::new(store.build().expect("build"));
     let mut bucket = Bucket::new(store, "s3://bucket", None).expect("start");
+    bucket.part_bytes = super::PART_BYTES;
     bucket.timeouts = TIMEOUTS;
     bucket
 }

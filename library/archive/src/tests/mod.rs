@@ -45,6 +45,14 @@ const LAZY: Settings = Settings {
     ..QUICK
 };
 
+/// The size of a snapshot's parts, so that even a small state has several of them.
+const PART_BYTES: usize = 1 << 10;
+
+fn with_small_parts(mut archive: Archive) -> Archive {
+    archive.bucket.part_bytes = PART_BYTES;
+    archive
+}
+
 fn config() -> Config {
     let mut config = Config::default();
     config.timeout = TIMEOUT;
@@ -186,7 +194,7 @@ fn archive() -> (Arc<FaultyStore>, Archive) {
     let store = Arc::new(FaultyStore::default());
     (
         store.clone(),
-        Archive::in_store(store).expect("archive should open"),
+        with_small_parts(Archive::in_store(store).expect("archive should open")),
     )
 }
 

@@ -186,8 +186,9 @@ fn last_writes_are_archived_on_stop() {
 #[test]
 fn encrypted_archive_reveals_dates_but_no_data() {
     let dir = tempfile::tempdir().expect("temp dir should be writable");
-    let plain =
-        Archive::open(&dir.path().join("archive").to_string_lossy()).expect("archive should open");
+    let plain = with_small_parts(
+        Archive::open(&dir.path().join("archive").to_string_lossy()).expect("archive should open"),
+    );
     let archive = plain
         .clone()
         .with_key(Key::new(&[7; 32]).expect("key should be long enough"));
