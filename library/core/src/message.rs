@@ -391,10 +391,10 @@ pub enum Content {
     /// sender can resume the transfer.
     #[n(0)]
     Streamed(#[n(0)] u64),
-    /// A snapshot that the sender has stored. Any replica that has a snapshot with the same
+    /// A snapshot that the sender has in a file. Any replica that has a snapshot with the same
     /// metadata, length and checksum can resume the transfer.
     #[n(1)]
-    Stored {
+    File {
         /// The length in bytes.
         #[n(0)]
         length: u64,
@@ -420,7 +420,7 @@ pub struct InstallSnapshotReply {
 pub enum SnapshotOutcome {
     /// All bytes before this offset are stored, and the next chunk should start here.
     #[n(0)]
-    Stored(#[n(0)] u64),
+    NextOffset(#[n(0)] u64),
     /// The entire snapshot is durable. A later AppendEntries reply confirms that it has been
     /// installed.
     #[n(1)]
@@ -465,7 +465,8 @@ impl Message {
     /// Returns the delivery class of this message.
     pub fn class(&self) -> MessageClass {
         match &self.body {
-            // Entries that arrived after `Stopped` would make the follower support its sender again.
+            // Entries that arrived after `Stopped` would make the follower support its sender
+            // again.
             Body::AppendEntries(_) | Body::Forward(_) | Body::Stopped => MessageClass::Bulk,
             Body::InstallSnapshot(_) => MessageClass::Snapshot,
             _ => MessageClass::Urgent,

@@ -311,7 +311,7 @@ fn snapshot_content(u: &mut Unstructured<'_>) -> Result<Content> {
     Ok(if u.arbitrary()? {
         Content::Streamed(number(u)?)
     } else {
-        Content::Stored {
+        Content::File {
             length: number(u)?,
             checksum: u.arbitrary()?,
         }
@@ -320,7 +320,7 @@ fn snapshot_content(u: &mut Unstructured<'_>) -> Result<Content> {
 
 fn snapshot_outcome(u: &mut Unstructured<'_>) -> Result<SnapshotOutcome> {
     Ok(match u.int_in_range(0..=2)? {
-        0 => SnapshotOutcome::Stored(number(u)?),
+        0 => SnapshotOutcome::NextOffset(number(u)?),
         1 => SnapshotOutcome::Received,
         _ => SnapshotOutcome::Rejected,
     })

@@ -95,7 +95,7 @@ impl Leader {
     ) {
         let peer = self.peers.get_mut(&from);
         let peer = peer.filter(|peer| peer.pipeline.needs_snapshot(common).is_some());
-        if let (Some(peer), SnapshotOutcome::Stored(bytes)) = (peer, reply.outcome)
+        if let (Some(peer), SnapshotOutcome::NextOffset(bytes)) = (peer, reply.outcome)
             && peer.pipeline.record_snapshot_bytes(bytes)
         {
             let next_bytes = InstallSnapshot::DATA_BYTES_MAX;

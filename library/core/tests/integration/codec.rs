@@ -290,7 +290,7 @@ impl Any {
             5 => Body::InstallSnapshotReply(InstallSnapshotReply {
                 number: self.number(),
                 outcome: match self.below(3) {
-                    0 => SnapshotOutcome::Stored(self.number()),
+                    0 => SnapshotOutcome::NextOffset(self.number()),
                     1 => SnapshotOutcome::Received,
                     _ => SnapshotOutcome::Rejected,
                 },
@@ -336,7 +336,7 @@ impl Any {
             content: if self.truth() {
                 Content::Streamed(self.number())
             } else {
-                Content::Stored {
+                Content::File {
                     length: self.number(),
                     checksum: self.number() as u32,
                 }

@@ -418,7 +418,7 @@ impl Any {
             7 => Body::InstallSnapshotReply(InstallSnapshotReply {
                 number,
                 outcome: match self.below(3) {
-                    0 => SnapshotOutcome::Stored(self.number(5)),
+                    0 => SnapshotOutcome::NextOffset(self.number(5)),
                     1 => SnapshotOutcome::Received,
                     _ => SnapshotOutcome::Rejected,
                 },

@@ -124,7 +124,7 @@ impl<M: RawStateMachine> Snapshots<M> {
         let Some(recipient) = self.recipients.get_mut(&from) else {
             return;
         };
-        if let SnapshotOutcome::Stored(offset) = reply.outcome
+        if let SnapshotOutcome::NextOffset(offset) = reply.outcome
             && mem::replace(&mut recipient.stored_bytes, offset) != offset
         {
             recipient.stored_at = now;

@@ -107,19 +107,20 @@ impl SnapshotReceiver {
     ) -> io::Result<SnapshotOutcome> {
         let name = match chunk.content {
             Content::Streamed(number) => format!("{:x}-{number:x}", from.directory_id),
-            Content::Stored { length, checksum } => format!("{length:x}-{checksum:x}-kept"),
+            Content::File { length, checksum } => format!("{length:x}-{checksum:x}-kept"),
         };
-        let mut partial = match current
-            .take_if(|partial| partial.base == chunk.base && partial.name == name)
-        {
-            Some(partial) => partial,
-            // The chunk may be a delayed one from an earlier transfer. If not, its sender restarts.
-            None if chunk.offset > 0 && current.is_some() => return Ok(SnapshotOutcome::Stored(0)),
-            None => {
-                suspend(current.take()).await;
-                self.begin(chunk, name)?
-            }
-        };
+        let mut partial =
+            match current.take_if(|partial| partial.base == chunk.base && partial.name == name) {
+                Some(partial) => partial,
+                // The chunk may be a delayed one from an earlier transfer. If not, its sender restarts.
+                None if chunk.offset > 0 && current.is_some() => {
+                    return Ok(SnapshotOutcome::NextOffset(0));
+                }
+                None => {
+                    suspend(current.take()).await;
+                    self.begin(chunk, name)?
+                }
+            };
         if chunk.offset == partial.length {
             let appended = partial.append(chunk).await;
             if appended.is_err() || chunk.done {
@@ -128,7 +129,7 @@ impl SnapshotReceiver {
                 return Ok(SnapshotOutcome::Received);
             }
         }
-        Ok(SnapshotOutcome::Stored(current.insert(partial).length))
+        Ok(SnapshotOutcome::NextOffset(current.insert(partial).length))
     }
 
     /// Starts a transfer, or resumes it from a file with a part of the same snapshot.
@@ -226,7 +227,7 @@ async fn suspend(partial: Option<Partial>) {
 fn max_length(chunk: &InstallSnapshot) -> u64 {
     match chunk.content {
         Content::Streamed(_) => u64::MAX,
-        Content::Stored { length, .. } => length,
+        Content::File { length, .. } => length,
     }
 }
 

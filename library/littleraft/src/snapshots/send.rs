@@ -182,7 +182,7 @@ impl<M: RawStateMachine> SnapshotSender<M> {
                     TransferEvent::Reply(Some(reply)) => match reply.outcome {
                         SnapshotOutcome::Received => return Ok(TransferOutcome::Received),
                         SnapshotOutcome::Rejected => return Ok(TransferOutcome::Rejected),
-                        SnapshotOutcome::Stored(offset) => {
+                        SnapshotOutcome::NextOffset(offset) => {
                             window.stored(host.monotonic(), reply.number, offset);
                             source.release_before(offset);
                             continue;

@@ -52,7 +52,7 @@ impl Source {
         let mut trailer = [0; TRAILER_BYTES];
         file.seek(SeekFrom::End(-(TRAILER_BYTES as i64)))?;
         file.read_exact(&mut trailer)?;
-        let content = Content::Stored {
+        let content = Content::File {
             length: file.length(),
             checksum: u32::from_le_bytes(trailer),
         };

@@ -182,7 +182,7 @@ fn replication() -> Vec<Body> {
 fn snapshots() -> Vec<Body> {
     let contents = [
         Content::Streamed(71),
-        Content::Stored {
+        Content::File {
             length: 72,
             checksum: 73,
         },
@@ -198,7 +198,7 @@ fn snapshots() -> Vec<Body> {
         }))
     });
     let outcomes = [
-        SnapshotOutcome::Stored(77),
+        SnapshotOutcome::NextOffset(77),
         SnapshotOutcome::Received,
         SnapshotOutcome::Rejected,
     ];

@@ -89,7 +89,7 @@ impl<M: Simulated> Running<M> {
         };
         let previous = self.received_from.replace(message.to);
         self.snapshot_probes.take(&(message.to, reply.number))?;
-        let SnapshotOutcome::Stored(length) = reply.outcome else {
+        let SnapshotOutcome::NextOffset(length) = reply.outcome else {
             return None;
         };
         Some(match previous {

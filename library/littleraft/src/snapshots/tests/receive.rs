@@ -78,7 +78,7 @@ pub(super) fn intact_stream(state: &str) -> Vec<u8> {
 
 fn stored(stream: &[u8]) -> Content {
     let trailer = stream.last_chunk().expect("stream should have a trailer");
-    Content::Stored {
+    Content::File {
         length: stream.len() as u64,
         checksum: u32::from_le_bytes(*trailer),
     }
@@ -141,7 +141,7 @@ fn stored_snapshot_can_be_resumed_by_another_sender() {
     let rest = chunk(content, &stream, 9..stream.len());
     let other = InstallSnapshot { number: 77, ..rest };
     let outcome = receiver.take(NEXT_LEADER, probe(&other));
-    assert_eq!(outcome, SnapshotOutcome::Stored(9));
+    assert_eq!(outcome, SnapshotOutcome::NextOffset(9));
     let outcome = receiver.take(NEXT_LEADER, other);
     assert!(outcome == SnapshotOutcome::Received);
     assert_eq!(receiver.received(), Some(stream));
@@ -176,26 +176,26 @@ fn chunks_of_different_snapshots_are_never_mixed() {
         let outcome = receiver.take(from, other.clone());
         assert_eq!(
             outcome,
-            SnapshotOutcome::Stored(0),
+            SnapshotOutcome::NextOffset(0),
             "{what}: the second snapshot should be empty"
         );
         let rest = chunk(stored(&one), &one, 9..one.len());
         let outcome = receiver.take(LEADER, probe(&rest));
         assert_eq!(
             outcome,
-            SnapshotOutcome::Stored(9),
+            SnapshotOutcome::NextOffset(9),
             "{what}: the first snapshot should be kept"
         );
         let outcome = receiver.take(from, probe(&other));
         assert_eq!(
             outcome,
-            SnapshotOutcome::Stored(0),
+            SnapshotOutcome::NextOffset(0),
             "{what}: the second snapshot should start"
         );
         let outcome = receiver.take(LEADER, rest);
         assert_eq!(
             outcome,
-            SnapshotOutcome::Stored(0),
+            SnapshotOutcome::NextOffset(0),
             "{what}: the first snapshot should be discarded"
         );
         assert_eq!(receiver.received(), None);
@@ -210,9 +210,9 @@ fn streamed_snapshot_can_only_be_resumed_by_its_sender() {
     receiver.take(LEADER, chunk(content, &stream, 0..9));
     let rest = chunk(content, &stream, 9..stream.len());
     let outcome = receiver.take(LEADER, probe(&rest));
-    assert_eq!(outcome, SnapshotOutcome::Stored(9));
+    assert_eq!(outcome, SnapshotOutcome::NextOffset(9));
     let outcome = receiver.take(NEXT_LEADER, probe(&rest));
-    assert_eq!(outcome, SnapshotOutcome::Stored(0));
+    assert_eq!(outcome, SnapshotOutcome::NextOffset(0));
 }
 
 #[test]
@@ -225,20 +225,23 @@ fn invalid_chunks_are_rejected() {
         offset: u64::MAX,
         ..chunk(content, &stream, 9..stream.len())
     };
-    assert_eq!(receiver.take(LEADER, beyond), SnapshotOutcome::Stored(9));
+    assert_eq!(
+        receiver.take(LEADER, beyond),
+        SnapshotOutcome::NextOffset(9)
+    );
     let too_long = InstallSnapshot {
         offset: 9,
         ..chunk(content, &stream, 0..stream.len())
     };
     assert_eq!(receiver.take(LEADER, too_long), SnapshotOutcome::Rejected);
-    let endless = Content::Stored {
+    let endless = Content::File {
         length: u64::MAX,
         checksum: 7,
     };
     let outcome = receiver.take(LEADER, chunk(endless, &stream, 0..9));
     assert_eq!(
         outcome,
-        SnapshotOutcome::Stored(9),
+        SnapshotOutcome::NextOffset(9),
         "no space should be reserved for the announced length"
     );
 }
@@ -255,7 +258,7 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
     ] {
         assert_eq!(
             receiver.take(LEADER, first.clone()),
-            SnapshotOutcome::Stored(9)
+            SnapshotOutcome::NextOffset(9)
         );
         receiver.env.tasks.crash();
         if is_corrupt {
@@ -264,12 +267,12 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
         receiver.env = receiver.env.restart();
         assert_eq!(
             receiver.take(NEXT_LEADER, probe(&rest)),
-            SnapshotOutcome::Stored(9)
+            SnapshotOutcome::NextOffset(9)
         );
         assert_eq!(receiver.take(NEXT_LEADER, rest.clone()), expected);
         assert_eq!(
             receiver.take(NEXT_LEADER, probe(&rest)),
-            SnapshotOutcome::Stored(0),
+            SnapshotOutcome::NextOffset(0),
             "no partial snapshot should remain"
         );
     }

@@ -5,7 +5,7 @@ use std::mem;
 use std::time::Duration;
 
 use littleraft_core::Message;
-use littleraft_core::message::SnapshotOutcome::{Received, Rejected, Stored};
+use littleraft_core::message::SnapshotOutcome::{NextOffset, Received, Rejected};
 use littleraft_core::message::{
     Body, Content, InstallSnapshot, InstallSnapshotReply, SnapshotOutcome,
 };
@@ -95,7 +95,7 @@ impl Leader {
 
     fn file_length(&self) -> Option<u64> {
         match self.last.as_ref()?.content {
-            Content::Stored { length, .. } => Some(length),
+            Content::File { length, .. } => Some(length),
             Content::Streamed(_) => None,
         }
     }
@@ -131,15 +131,15 @@ impl Leader {
 fn duplicate_replies_are_ignored() {
     let mut leader = Leader::sending();
     let probe = leader.number;
-    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
+    assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
     assert_eq!(
-        leader.reply_to(probe, Stored(0)),
+        leader.reply_to(probe, NextOffset(0)),
         "",
         "a duplicate reply should be ignored"
     );
     let first = leader.number;
-    assert_eq!(leader.reply(Stored(4)), "chunk at 4");
-    assert_eq!(leader.reply_to(first, Stored(4)), "");
+    assert_eq!(leader.reply(NextOffset(4)), "chunk at 4");
+    assert_eq!(leader.reply_to(first, NextOffset(4)), "");
     assert_eq!(leader.reply(Received), "");
     assert_eq!(leader.reply(Received), "");
 }
@@ -161,27 +161,27 @@ fn late_reply_of_an_earlier_snapshot() {
 #[test]
 fn lost_chunk_is_resent() {
     let mut leader = Leader::sending();
-    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
+    assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
     assert_eq!(leader.run_after(ELECTION - TICK), "");
     assert_eq!(leader.run_after(TICK), "probe");
     // The chunk must still be in memory, because a view cannot be read backwards.
     leader.node().tasks.hold(TaskKind::ReadSnapshot);
-    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
+    assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
 }
 
 /// On a slow link, resending a chunk would further delay the next chunk.
 #[test]
 fn slow_link_gets_each_chunk_once() {
     let mut leader = Leader::sending();
-    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
+    assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
     for _ in 0..20 {
         assert_eq!(leader.run_after(ELECTION), "probe");
     }
     let first = leader.number;
-    assert_eq!(leader.reply(Stored(4)), "chunk at 4");
+    assert_eq!(leader.reply(NextOffset(4)), "chunk at 4");
     for _ in 0..20 {
         assert_eq!(
-            leader.reply_to(first, Stored(4)),
+            leader.reply_to(first, NextOffset(4)),
             "",
             "replies to old probes should be ignored"
         );
@@ -191,22 +191,22 @@ fn slow_link_gets_each_chunk_once() {
 #[test]
 fn snapshot_continues_an_interrupted_one() {
     let mut leader = Leader::sending();
-    assert_eq!(leader.reply(Stored(4)), "chunk at 4");
+    assert_eq!(leader.reply(NextOffset(4)), "chunk at 4");
 }
 
 #[test]
 fn receiver_loses_its_chunks() {
     let mut leader = Leader::sending();
-    assert_eq!(leader.reply(Stored(4)), "chunk at 4");
-    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
-    assert_eq!(leader.reply(Stored(4)), "chunk at 4");
+    assert_eq!(leader.reply(NextOffset(4)), "chunk at 4");
+    assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
+    assert_eq!(leader.reply(NextOffset(4)), "chunk at 4");
 }
 
 /// When the follower restarts during a transfer, the leader first probes the follower's log again.
 #[test]
 fn receiver_restarts_in_the_middle() {
     let mut leader = Leader::sending();
-    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
+    assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
     leader.disconnect();
     assert_eq!(leader.run_after(5 * ELECTION), "");
     leader.cluster.restart(leader.follower);
@@ -215,7 +215,7 @@ fn receiver_restarts_in_the_middle() {
         "probe",
         "the same snapshot should be resumed"
     );
-    assert_eq!(leader.reply(Stored(4)), "chunk at 4");
+    assert_eq!(leader.reply(NextOffset(4)), "chunk at 4");
 }
 
 /// Keeping a view open is expensive for the state machine.
@@ -264,7 +264,7 @@ fn unreadable_snapshot_is_retried_after_backoff() {
     assert_eq!(leader.run_after(10 * ELECTION), "open view, probe");
     for backoff in [ELECTION, 2 * ELECTION] {
         // The read fails, because this offset is beyond the end.
-        assert_eq!(leader.reply(Stored(1 << 20)), "");
+        assert_eq!(leader.reply(NextOffset(1 << 20)), "");
         assert_eq!(leader.run_after(backoff - TICK), "");
         assert_eq!(leader.run_after(TICK), "open view, probe");
     }
@@ -277,15 +277,19 @@ fn transfer_of_outdated_snapshot_is_abandoned() {
     let outdated = leader.number;
     leader.cluster.write_and_snapshot(leader.node);
     let newest = leader.cluster.write_and_snapshot(leader.node);
-    assert_eq!(leader.reply_to(outdated, Stored(0)), "open file, probe");
+    assert_eq!(leader.reply_to(outdated, NextOffset(0)), "open file, probe");
     assert_eq!(leader.last.unwrap().base.position.index, newest);
 }
 
 #[test]
 fn chunks_respect_the_rate_limit() {
     let mut leader = Leader::sending_with(|settings| settings.config.snapshot_rate = Some(2));
-    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
-    assert_eq!(leader.reply(Stored(4)), "", "four bytes take two seconds");
+    assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
+    assert_eq!(
+        leader.reply(NextOffset(4)),
+        "",
+        "four bytes take two seconds"
+    );
     assert_eq!(leader.run_after(2 * SECOND - TICK), "");
     assert_eq!(leader.run_after(TICK), "chunk at 4");
 }
@@ -294,9 +298,9 @@ fn chunks_respect_the_rate_limit() {
 fn on_a_long_link() -> Leader {
     let mut leader = Leader::sending();
     leader.cluster.pass(SECOND / 10);
-    assert_eq!(leader.reply(Stored(0)), "chunk at 0");
+    assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
     leader.cluster.pass(SECOND / 10);
-    assert_eq!(leader.reply(Stored(4)), "chunk at 4, chunk at 8");
+    assert_eq!(leader.reply(NextOffset(4)), "chunk at 4, chunk at 8");
     leader.cluster.pass(SECOND / 10);
     leader
 }
@@ -304,7 +308,7 @@ fn on_a_long_link() -> Leader {
 #[test]
 fn window_grows_on_a_long_link() {
     assert_eq!(
-        on_a_long_link().reply(Stored(12)),
+        on_a_long_link().reply(NextOffset(12)),
         "chunk at 12, chunk at 16, chunk at 20"
     );
 }
@@ -313,24 +317,24 @@ fn window_grows_on_a_long_link() {
 fn window_shrinks_when_a_queue_builds() {
     let mut leader = on_a_long_link();
     leader.cluster.pass(SECOND / 10);
-    assert_eq!(leader.reply(Stored(12)), "chunk at 12");
+    assert_eq!(leader.reply(NextOffset(12)), "chunk at 12");
 }
 
 #[test]
 fn chunks_after_a_lost_one_are_resent_from_memory() {
     let mut leader = on_a_long_link();
     leader.node().tasks.hold(TaskKind::ReadSnapshot);
-    assert_eq!(leader.reply(Stored(4)), "chunk at 4");
-    assert_eq!(leader.reply(Stored(8)), "chunk at 8");
+    assert_eq!(leader.reply(NextOffset(4)), "chunk at 4");
+    assert_eq!(leader.reply(NextOffset(8)), "chunk at 8");
 }
 
 #[test]
 fn lost_empty_last_chunk_is_resent() {
     let mut leader = Leader::sending();
     let end = leader.file_length().unwrap();
-    assert_eq!(leader.reply(Stored(end)), format!("chunk at {end}"));
+    assert_eq!(leader.reply(NextOffset(end)), format!("chunk at {end}"));
     assert_eq!(leader.run_after(ELECTION), "probe");
-    assert_eq!(leader.reply(Stored(end)), format!("chunk at {end}"));
+    assert_eq!(leader.reply(NextOffset(end)), format!("chunk at {end}"));
 }
 
 /// After installing the snapshot, the follower needs the entries that were appended in the
@@ -341,11 +345,11 @@ fn log_is_retained_until_a_snapshot_stalls_for_a_minute() {
     let older = leader.cluster.write_and_snapshot(leader.node);
     leader.cluster.write_and_snapshot(leader.node);
     for offset in [4, 8] {
-        leader.reply(Stored(offset));
+        leader.reply(NextOffset(offset));
         leader.run_after(59 * SECOND);
     }
     // The follower still replies, but makes no progress.
-    leader.reply(Stored(8));
+    leader.reply(NextOffset(8));
     assert!(!leader.node().has_compacted(older));
     leader.run_after(2 * SECOND);
     assert!(leader.node().has_compacted(older));
