@@ -43,7 +43,7 @@ test('filters show only matching events', () => withPage(browser, {}, {}, async 
   await page.getByRole('combobox', { name: 'Replica' }).selectOption('ada');
   await page.getByRole('combobox', { name: 'Type' }).selectOption('Elections');
   const events = page.getByRole('list', { name: 'Events' }).getByRole('button');
-  await page.waitForFunction(() => [...document.querySelectorAll('.long .said')].every(each => /^Elections: ada /.test(each.textContent)));
+  await page.waitForFunction(() => [...document.querySelectorAll('.long .event-text')].every(each => /^Elections: ada /.test(each.textContent)));
   assert.ok(await events.count() > 0);
 }));
 

@@ -11,17 +11,17 @@ const LATE_MAX = 1000;
 export function lastChange({ changes, events }, frame) {
   const change = changes.findLast(({ time }) => time <= frame.time);
   if (!change) return null;
-  const leads = leaderOf(frame);
-  const [fallen, end] = leads ? [change.before, change.time + LATE_MAX] : [change, frame.time];
+  const hasLeader = leaderOf(frame);
+  const [previous, end] = hasLeader ? [change.before, change.time + LATE_MAX] : [change, frame.time];
   // Exclude the events that led to the old leader's election.
-  const begin = Math.max(fallen?.time ?? 0, (fallen?.gone ?? change.time) - BEFORE_MAX);
-  const near = events.filter(({ time }) => begin < time && time <= end);
-  const causes = near.filter(event => event.is_cause);
-  if (!leads) return { before: change.after, after: null, why: list(causes[0], causes.at(-1)) };
-  const own = near.filter(event => event.replica === change.after.id && event.kind === 'election');
+  const begin = Math.max(previous?.time ?? 0, (previous?.gone ?? change.time) - BEFORE_MAX);
+  const recent = events.filter(({ time }) => begin < time && time <= end);
+  const causes = recent.filter(event => event.is_cause);
+  if (!hasLeader) return { before: change.after, after: null, why: list(causes[0], causes.at(-1)) };
+  const ofNewLeader = recent.filter(event => event.replica === change.after.id && event.kind === 'election');
   // The first causal event describes the old leader's failure. The last election event of the new
   // leader records that it was elected.
-  return { before: fallen?.after, after: change.after, why: list(causes[0], own.findLast(event => event.is_cause), own.at(-1)) };
+  return { before: previous?.after, after: change.after, why: list(causes[0], ofNewLeader.findLast(event => event.is_cause), ofNewLeader.at(-1)) };
 }
 
 const list = (...events) => [...new Set(events)].filter(Boolean);

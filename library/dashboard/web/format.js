@@ -28,24 +28,26 @@ export function long(time, units) {
 export const clock = time => new Date(time).toTimeString().slice(0, 8);
 
 /**
- * Shortens names to `room` characters, replacing their common prefix and suffix with `…`.
+ * Shortens names to `maxLength` characters, replacing their common prefix and suffix with `…`.
  */
-export function shortNames(names, room) {
-  if (names.every(name => name.length <= room)) return names;
-  const [head, tail] = [common(names), common(names.map(reversed))];
+export function shortNames(names, maxLength) {
+  if (names.every(name => name.length <= maxLength)) return names;
+  const head = commonPrefixLength(names);
+  const tail = commonPrefixLength(names.map(reversed));
   return names.map(name => {
-    const [own, end] = [name.slice(head, name.length - tail), tail ? '…' : ''];
-    const whole = name.slice(0, name.length - tail) + end;
-    if (whole.length <= room) return whole;
-    const kept = own && own.length <= room - 2 ? `${head ? '…' : ''}${own}${end}` : name;
-    return kept.length <= room ? kept : `${kept.slice(0, room / 2 - 1)}…${kept.slice(1 - room / 2)}`;
+    const distinct = name.slice(head, name.length - tail);
+    const end = tail ? '…' : '';
+    const withoutSuffix = name.slice(0, name.length - tail) + end;
+    if (withoutSuffix.length <= maxLength) return withoutSuffix;
+    const shortened = distinct && distinct.length <= maxLength - 2 ? `${head ? '…' : ''}${distinct}${end}` : name;
+    return shortened.length <= maxLength ? shortened : `${shortened.slice(0, maxLength / 2 - 1)}…${shortened.slice(1 - maxLength / 2)}`;
   });
 }
 
 const reversed = name => [...name].reverse().join('');
 
 /** Returns the length of the common prefix of `names`, up to its last separator. */
-function common(names) {
+function commonPrefixLength(names) {
   if (names.length < 2) return 0;
   let same = 0;
   while (names.every(name => same < name.length && name[same] === names[0][same])) same += 1;

@@ -3,20 +3,20 @@
 import { leaderOf } from './history.js';
 
 /** The replication lag, in entries, from which a follower is reported as a problem. */
-const FAR_BEHIND = 1000;
+const LAG_THRESHOLD = 1000;
 
 /** Returns the cluster's health in a frame. Witnesses count toward the quorum. */
 export function healthOf(frame) {
   const voters = frame.replicas.filter(({ part }) => part === 'voter' || part === 'witness');
-  const answering = voters.filter(({ condition }) => condition === 'runs');
+  const responding = voters.filter(({ condition }) => condition === 'runs');
   const leader = leaderOf(frame);
   const needed = Math.floor(voters.length / 2) + 1;
   const health = {
     all: voters.length,
-    up: answering.length,
+    up: responding.length,
     needed,
-    missing: needed - answering.length,
-    spare: answering.length - needed,
+    missing: needed - responding.length,
+    spare: responding.length - needed,
     gone: voters.every(({ condition }) => condition === 'runs' || condition === 'down'),
     unknown: voters.filter(({ condition }) => condition === 'unknown').length,
     leader: leader?.name,
@@ -44,7 +44,7 @@ function problemsOf(frame, leader) {
     const follower = leader?.followers?.find(({ id }) => id === replica.id);
     if (follower?.gets_snapshot) return [{ replica, kind: 'snapshot' }];
     const behind = follower ? behindLeader(leader, follower) : 0;
-    return behind >= FAR_BEHIND ? [{ replica, kind: 'behind', behind }] : [];
+    return behind >= LAG_THRESHOLD ? [{ replica, kind: 'behind', behind }] : [];
   });
 }
 

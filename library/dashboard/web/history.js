@@ -3,8 +3,8 @@
 /** Older events are discarded, so that the dashboard can stay open for days. */
 const EVENTS_MAX = 12000;
 /** How long frames without events are retained for the charts. */
-const QUIET_MAX = 10 * 60 * 1000;
-const SAMPLE_EVERY = 900;
+const RETENTION = 10 * 60 * 1000;
+const SAMPLE_INTERVAL = 900;
 
 export class History {
   frames = [];
@@ -28,7 +28,7 @@ export class History {
     if (before && frame.time <= before.time) frame.time = before.time + 0.001;
     for (const replica of frame.replicas) {
       this.names.set(replica.id, replica.name);
-      replica.since = sinceWhen(replica, before, frame.time);
+      replica.since = conditionStart(replica, before, frame.time);
     }
     this.frames.push(frame);
     for (const event of frame.events ?? []) this.events.push({ ...event, frame });
@@ -48,7 +48,7 @@ export class History {
 
   #sample(leader, { time, replicas }) {
     const last = this.samples.at(-1);
-    if (last && time - last.time < SAMPLE_EVERY) return;
+    if (last && time - last.time < SAMPLE_INTERVAL) return;
     // Any replica's disk can delay a commit, so report the highest sync latency.
     const slowest = name => Math.max(...replicas.map(({ figures }) => figures?.[name] ?? 0)) || null;
     const figures = leader?.figures && { ...leader.figures, median: slowest('median'), p99: slowest('p99') };
@@ -58,14 +58,14 @@ export class History {
   #forget(now) {
     this.events = this.events.slice(-EVENTS_MAX);
     const first = this.events[0]?.frame.time ?? now;
-    const stays = frame => (frame.events?.length ? frame.time >= first : frame.time > now - QUIET_MAX);
-    this.frames = this.frames.filter(stays);
-    this.samples = this.samples.filter(sample => sample.time > now - QUIET_MAX);
+    const isRetained = frame => (frame.events?.length ? frame.time >= first : frame.time > now - RETENTION);
+    this.frames = this.frames.filter(isRetained);
+    this.samples = this.samples.filter(sample => sample.time > now - RETENTION);
   }
 }
 
 /** Returns the time at which a replica entered its current condition. */
-function sinceWhen(replica, before, now) {
+function conditionStart(replica, before, now) {
   const old = before?.replicas.find(({ id }) => id === replica.id);
   return old && old.condition === replica.condition ? old.since : now;
 }

@@ -3,34 +3,35 @@
 /** The server sends a frame every second, so a longer gap indicates a lost connection. */
 const SILENCE_MAX = 3000;
 /** Reconnect delays. The delay is longer while the connection is open, because reconnecting resends the whole history. */
-const AGAIN = 1000;
-const AGAIN_SILENT = 10000;
+const RECONNECT_DELAY = 1000;
+const OPEN_RECONNECT_DELAY = 10000;
 
 /**
- * Passes each frame to `tell`. Calls `lost` with the time of the last frame if the server stops responding, and with `null` once it recovers.
+ * Passes each frame to `onFrame`. Calls `onLost` with the time of the last frame if the server stops responding, and with `null` once it recovers.
  * Reconnects for as long as the page is open.
  */
-export function follow(tell, lost) {
+export function follow(onFrame, onLost) {
   let source = null;
-  let [receivedAt, tried] = [Date.now(), 0];
+  let receivedAt = Date.now();
+  let connectedAt = 0;
   const connect = () => {
     source?.close();
-    tried = Date.now();
+    connectedAt = Date.now();
     source = new EventSource('frames');
     source.onmessage = ({ data }) => {
-      tell(JSON.parse(data));
+      onFrame(JSON.parse(data));
       receivedAt = Date.now();
-      lost(null);
+      onLost(null);
     };
   };
-  const look = () => {
+  const checkConnection = () => {
     const now = Date.now();
     if (now - receivedAt <= SILENCE_MAX) return;
-    lost(receivedAt);
+    onLost(receivedAt);
     // Reconnect manually, because EventSource stops reconnecting after some errors and does not
     // detect an unreachable host.
-    if (now - tried > (source.readyState === EventSource.CLOSED ? AGAIN : AGAIN_SILENT)) connect();
+    if (now - connectedAt > (source.readyState === EventSource.CLOSED ? RECONNECT_DELAY : OPEN_RECONNECT_DELAY)) connect();
   };
   connect();
-  setInterval(look, 500);
+  setInterval(checkConnection, 500);
 }

@@ -7,7 +7,7 @@ import { useWords } from './words.js';
 /** The stages of an entry. Each is drawn over the one before it. */
 export const stages = ['written', 'flushed', 'committed', 'applied'];
 
-const SMALLEST = 40;
+const SIZE_MIN = 40;
 
 /** Returns the range of log indexes to display, which is the same for all replicas. */
 export function partOf(frame) {
@@ -16,10 +16,10 @@ export function partOf(frame) {
   // Widen the index range to include running replicas that are lagging. The log of a replica that
   // is down may end before the start of the range.
   const running = frame.replicas.filter(({ condition, part, is_inferred }) => condition === 'runs' && part !== 'none' && !is_inferred);
-  const lows = running.map(({ log }) => Math.min(log.applied, log.flushed));
-  const lack = to - Math.min(to, ...lows);
-  let size = SMALLEST;
-  while (size < lack * 1.2) size *= size % 4 ? 2 : 2.5;
+  const positions = running.map(({ log }) => Math.min(log.applied, log.flushed));
+  const lag = to - Math.min(to, ...positions);
+  let size = SIZE_MIN;
+  while (size < lag * 1.2) size *= size % 4 ? 2 : 2.5;
   return { from: to - size + 1, size, to };
 }
 

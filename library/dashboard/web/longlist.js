@@ -4,9 +4,9 @@ import { html, useLayoutEffect, useRef, useState } from './preact.js';
 import { useWidth } from './shared.js';
 
 /** The estimated height of an item that has not been measured yet. */
-const GUESS = 33;
+const ESTIMATED_HEIGHT = 33;
 /** The number of extra items rendered beyond each edge, so that scrolling shows no gaps. */
-const SPARE = 8;
+const OVERSCAN = 8;
 
 export function LongList({ items, current, row, choose, label }) {
   const box = useRef();
@@ -17,8 +17,8 @@ export function LongList({ items, current, row, choose, label }) {
   const tops = topsOf(items, width);
   const focus = focused ? items.indexOf(focused) : -1;
   const height = box.current?.clientHeight ?? 600;
-  const first = Math.max(0, itemAt(tops, scroll) - SPARE);
-  const last = Math.min(items.length, itemAt(tops, scroll + height) + SPARE);
+  const first = Math.max(0, itemAt(tops, scroll) - OVERSCAN);
+  const last = Math.min(items.length, itemAt(tops, scroll + height) + OVERSCAN);
 
   useLayoutEffect(() => {
     if (measure(box.current, items, width)) measured(count => count + 1);
@@ -65,14 +65,15 @@ function topsOf(items, width) {
   const tops = new Float64Array(items.length + 1);
   for (let at = 0; at < items.length; at += 1) {
     const { size } = items[at];
-    tops[at + 1] = tops[at] + (size?.width === width ? size.height : GUESS);
+    tops[at + 1] = tops[at] + (size?.width === width ? size.height : ESTIMATED_HEIGHT);
   }
   return tops;
 }
 
 /** Returns the index of the item at a vertical offset. */
 function itemAt(tops, height) {
-  let [low, high] = [0, tops.length - 1];
+  let low = 0;
+  let high = tops.length - 1;
   while (low < high) {
     const middle = (low + high) >> 1;
     if (tops[middle + 1] <= height) low = middle + 1;
@@ -83,19 +84,20 @@ function itemAt(tops, height) {
 
 /** Records the heights of the rendered items, and returns whether any changed. */
 function measure(box, items, width) {
-  let news = false;
+  let hasChanged = false;
   for (const element of box.children) {
     const item = items[element.dataset.at];
     const height = element.getBoundingClientRect().height;
     if (!item || (item.size?.width === width && item.size.height === height)) continue;
     item.size = { width, height };
-    news = true;
+    hasChanged = true;
   }
-  return news;
+  return hasChanged;
 }
 
 function reveal(box, tops, at) {
-  const [top, end] = [tops[at], tops[at + 1]];
+  const top = tops[at];
+  const end = tops[at + 1];
   if (top < box.scrollTop) box.scrollTop = top;
   else if (end > box.scrollTop + box.clientHeight) box.scrollTop = end - box.clientHeight;
 }

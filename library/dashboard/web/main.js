@@ -4,10 +4,10 @@ import { html, render } from './preact.js';
 import { History } from './history.js';
 import { follow } from './live.js';
 import { Page } from './page.js';
-import { firstLanguage, languages, remember } from './words.js';
+import { initialLanguage, languages, storeLanguage } from './words.js';
 
 const state = {
-  language: firstLanguage(),
+  language: initialLanguage(),
   /** The configuration loaded from the server. */
   about: null,
   live: null,
@@ -20,20 +20,20 @@ const state = {
   failed: null,
 };
 
-let waiting = false;
+let isRenderScheduled = false;
 
 /** Schedules a render, batching all changes until the next animation frame. */
 function changed() {
-  if (waiting) return;
-  waiting = true;
+  if (isRenderScheduled) return;
+  isRenderScheduled = true;
   requestAnimationFrame(() => {
-    waiting = false;
+    isRenderScheduled = false;
     render(html`<${Page} state=${state} actions=${actions} />`, document.getElementById('page'));
   });
 }
 
-const set = news => {
-  Object.assign(state, news);
+const set = changes => {
+  Object.assign(state, changes);
   changed();
 };
 
@@ -41,7 +41,7 @@ const actions = {
   choose: selected => set({ selected }),
   switchLanguage() {
     setLanguage(state.language === 'en' ? 'zh' : 'en');
-    remember(state.language);
+    storeLanguage(state.language);
   },
   /** Sends an action to the server, and returns the response with its text in the user's language. */
   async send(request) {
@@ -69,15 +69,15 @@ async function load(path) {
   return response.json();
 }
 
-function watchGroup() {
+function watchCluster() {
   set({ live: new History() });
   // After a reconnect the server resends its history, so skip frames that were already received.
-  const tell = frame => {
+  const addFrame = frame => {
     if (frame.time <= state.live.last?.time) return;
     state.live.add(frame);
     changed();
   };
-  follow(tell, lost => (lost || state.lost) && set({ lost }));
+  follow(addFrame, lost => (lost || state.lost) && set({ lost }));
 }
 
 async function start() {
@@ -88,7 +88,7 @@ async function start() {
     setTimeout(start, 1000);
     return;
   }
-  watchGroup();
+  watchCluster();
 }
 
 setLanguage(state.language);

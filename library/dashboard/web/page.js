@@ -17,12 +17,12 @@ export function Page({ state, actions }) {
   const words = languages[state.language];
   return html`
     <${Words.Provider} value=${words}>
-      <${Top} state=${state} actions=${actions} words=${words} />
-      <main><${Shown} state=${state} actions=${actions} words=${words} /></main>
+      <${Header} state=${state} actions=${actions} words=${words} />
+      <main><${Content} state=${state} actions=${actions} words=${words} /></main>
     <//>`;
 }
 
-function Top({ state: { about }, actions, words }) {
+function Header({ state: { about }, actions, words }) {
   return html`
     <header class="top">
       <span class="brand"><img src="icon.svg" alt="" width="22" height="22" />${words.title}</span>
@@ -31,7 +31,7 @@ function Top({ state: { about }, actions, words }) {
     </header>`;
 }
 
-function Shown({ state, actions, words }) {
+function Content({ state, actions, words }) {
   const { live, failed } = state;
   if (failed) return html`<p class="failed" role="alert">${words[failed]}</p>`;
   if (!live?.last) return html`<p class="failed" role="status">${state.lost ? words.unreachable : ''}</p>`;
@@ -51,7 +51,7 @@ function Live({ state, actions, words }) {
     </div>`;
   return html`
     ${selected && html`<${Past} ...${{ history, selected, lost, actions, words }} />`}
-    <${Group} ...${{ history, frame, act, buttons, lost: selected ? null : lost, past: Boolean(selected), selected, choose: actions.choose }}>
+    <${Cluster} ...${{ history, frame, act, buttons, lost: selected ? null : lost, past: Boolean(selected), selected, choose: actions.choose }}>
       ${about.mode === 'demo' && html`<${TryIt} url=${about.url} send=${actions.send} />`}
     <//>`;
 }
@@ -81,7 +81,7 @@ function Past({ history, selected, lost, actions, words }) {
 }
 
 /** The cluster at one point in time, with the events that led up to it. */
-function Group({ history, frame, past, selected, lost, act, buttons, choose, children }) {
+function Cluster({ history, frame, past, selected, lost, act, buttons, choose, children }) {
   const health = healthOf(frame);
   const still = matchMedia('(prefers-reduced-motion: reduce)').matches;
   return html`

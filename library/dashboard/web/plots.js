@@ -5,7 +5,7 @@ import { number, short } from './format.js';
 import { useWidth } from './shared.js';
 import { useWords } from './words.js';
 
-const SHOWN = 5 * 60 * 1000;
+const WINDOW = 5 * 60 * 1000;
 
 /** Each line has its own dash pattern, so that it can be identified without color. */
 const dashes = [[], [6, 4]];
@@ -21,7 +21,7 @@ const plots = [
 export function Plots({ history, frame }) {
   const words = useWords();
   const end = history.last.time;
-  const samples = history.samples.filter(sample => sample.time > end - SHOWN);
+  const samples = history.samples.filter(sample => sample.time > end - WINDOW);
   if (!samples.some(({ figures }) => figures)) return null;
   return html`
     <section class="plots" aria-labelledby="plots">
@@ -36,13 +36,13 @@ function Plot({ plot, samples, now }) {
   const chart = useRef();
   const width = useWidth(box);
   const dark = useDark();
-  const [under, setUnder] = useState(null);
+  const [hovered, setHovered] = useState(null);
   const names = Object.keys(plot.lines);
   const newest = samples.at(-1).time;
 
   useEffect(() => {
     if (!width) return undefined;
-    chart.current = new window.uPlot(optionsOf(plot, width, setUnder), dataOf(plot, samples), box.current);
+    chart.current = new window.uPlot(optionsOf(plot, width, setHovered), dataOf(plot, samples), box.current);
     return () => chart.current.destroy();
   }, [width, dark, plot]);
   useEffect(() => {
@@ -50,7 +50,7 @@ function Plot({ plot, samples, now }) {
   }, [newest, samples.length]);
 
   const idle = names.every(name => samples.every(({ figures }) => !(figures && plot.lines[name](figures))));
-  const shown = samples[under] ?? samples.findLast(sample => sample.time <= now) ?? samples.at(-1);
+  const shown = samples[hovered] ?? samples.findLast(sample => sample.time <= now) ?? samples.at(-1);
   return html`
     <figure>
       <figcaption>
@@ -75,10 +75,10 @@ function dataOf({ lines }, samples) {
   return [samples.map(sample => sample.time / 1000), ...values];
 }
 
-function optionsOf(plot, width, setUnder) {
+function optionsOf(plot, width, setHovered) {
   const style = getComputedStyle(document.documentElement);
-  const colour = name => style.getPropertyValue(name).trim();
-  const axis = { stroke: colour('--quiet'), font: '11px system-ui', grid: { stroke: colour('--line'), width: 1 }, ticks: { show: false } };
+  const color = name => style.getPropertyValue(name).trim();
+  const axis = { stroke: color('--quiet'), font: '11px system-ui', grid: { stroke: color('--line'), width: 1 }, ticks: { show: false } };
   const small = value => (value >= 1000 ? `${value / 1000}k` : `${+value.toPrecision(3)}`);
   return {
     width,
@@ -87,18 +87,18 @@ function optionsOf(plot, width, setUnder) {
     cursor: { y: false, drag: { x: false }, points: { size: 6 } },
     scales: { y: { range: (_, low, high) => [0, (high || 1) * 1.1] } },
     axes: [
-      { ...axis, size: 24, space: 70, values: (_, times) => times.map(at => moment(at, times[1] - times[0])) },
+      { ...axis, size: 24, space: 70, values: (_, times) => times.map(at => formatTick(at, times[1] - times[0])) },
       { ...axis, size: 38, space: 30, values: (_, values) => values.map(small) },
     ],
     series: [{}, ...Object.keys(plot.lines).map((_, at) => (
-      { stroke: colour(`--curve-${at}`), width: 1.5, dash: dashes[at], points: { show: false } }
+      { stroke: color(`--curve-${at}`), width: 1.5, dash: dashes[at], points: { show: false } }
     ))],
-    hooks: { setCursor: [({ cursor }) => setUnder(cursor.idx ?? null)] },
+    hooks: { setCursor: [({ cursor }) => setHovered(cursor.idx ?? null)] },
   };
 }
 
 /** Formats an axis tick given in seconds. Seconds are shown only if ticks are less than a minute apart. */
-const moment = (at, step) => new Date(at * 1000).toTimeString().slice(0, step < 60 ? 8 : 5);
+const formatTick = (at, step) => new Date(at * 1000).toTimeString().slice(0, step < 60 ? 8 : 5);
 
 function useDark() {
   const query = matchMedia('(prefers-color-scheme: dark)');

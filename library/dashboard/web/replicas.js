@@ -32,18 +32,18 @@ export function Replicas({ frame, act }) {
 
 function Row({ replica, leader, part, act }) {
   const words = useWords();
-  const runs = replica.condition === 'runs';
+  const isRunning = replica.condition === 'runs';
   const follower = leader?.followers?.find(({ id }) => id === replica.id);
-  const state = [words.parts[replica.part], runs ? words.states[replica.state] : words.conditions[replica.condition]];
+  const state = [words.parts[replica.part], isRunning ? words.states[replica.state] : words.conditions[replica.condition]];
   return html`
-    <tr role="row" class=${runs ? replica.state : replica.condition}>
+    <tr role="row" class=${isRunning ? replica.state : replica.condition}>
       <th role="rowheader" scope="row" class="replica">${replica.name}</th>
       <td role="cell" class="state">${state.filter(Boolean).join(' · ')}</td>
       <td role="cell" class="term">${words.term} ${termOf(replica)}</td>
       <td role="cell" class="log">${replica.is_inferred ? html`<span class="meaning">${words.noReport}</span>` : html`<${Log} log=${replica.log} part=${part} />`}</td>
       <td role="cell" class="behind">${follower && lag(words, leader, follower)}</td>
       <td role="cell" class="roundTrip">${follower?.round_trip != null && words.roundTrip(short(follower.round_trip, words.units))}
-        ${runs && replica.timer && html`<div class="electionTimeout">${words.electionTimeout(short(replica.timer.timeout, words.units))}</div>`}</td>
+        ${isRunning && replica.timer && html`<div class="electionTimeout">${words.electionTimeout(short(replica.timer.timeout, words.units))}</div>`}</td>
       ${act && html`<td role="cell" class="actions"><${Actions} replica=${replica} leader=${leader} act=${act} /></td>`}
     </tr>`;
 }
@@ -58,9 +58,9 @@ function lag(words, leader, follower) {
 function Actions({ replica, leader, act }) {
   const words = useWords();
   const { condition, name } = replica;
-  const lives = condition !== 'down';
+  const isAlive = condition !== 'down';
   const buttons = [
-    [lives ? 'kill' : 'start', false],
+    [isAlive ? 'kill' : 'start', false],
     [condition === 'paused' ? 'resume' : 'pause', !['runs', 'paused'].includes(condition)],
     [condition === 'cut-off' ? 'mend' : 'cut-off', !['runs', 'cut-off'].includes(condition)],
     ['replace', !leader || ['runs', 'starts', 'joining'].includes(condition)],

@@ -39,9 +39,10 @@ export function placesIn(width, replicas, fixedHeight) {
   const label = 48;
   const many = replicas.length > 5;
   const height = fixedHeight ?? (wide ? (many ? 480 : 400) : (many ? 430 : 310));
-  const [across, top] = [Math.min(width / 2 - (wide ? 90 : 48), 260), radius + label];
-  const letters = wide ? 20 : 12;
-  const names = shortNames(replicas.map(({ name }) => name), letters);
+  const across = Math.min(width / 2 - (wide ? 90 : 48), 260);
+  const top = radius + label;
+  const maxLength = wide ? 20 : 12;
+  const names = shortNames(replicas.map(({ name }) => name), maxLength);
   // Counterclockwise, so that the second of three replicas is to the left of the third.
   const angles = replicas.map((_, at) => -(at / replicas.length) * 2 * Math.PI - Math.PI / 2);
   // With an odd number of replicas, none is at the very bottom of the ring, so stretch the ring to
@@ -49,7 +50,8 @@ export function placesIn(width, replicas, fixedHeight) {
   const lowest = Math.max(...angles.map(Math.sin));
   const step = (height - 2 * top) / (1 + lowest || 1);
   const places = new Map(replicas.map(({ id }, at) => {
-    const [x, y] = [width / 2 + across * Math.cos(angles[at]), top + step * (1 + Math.sin(angles[at]))];
+    const x = width / 2 + across * Math.cos(angles[at]);
+    const y = top + step * (1 + Math.sin(angles[at]));
     return [id, { x, y, up: Math.sin(angles[at]) < -0.01, name: names[at] }];
   }));
   return { places, radius, height, wide, labelled: replicas.length <= (wide ? 5 : 3) };
@@ -60,17 +62,17 @@ export function Node({ replica, places, still }) {
   const words = useWords();
   const { x, y, up, name } = places.places.get(replica.id);
   const { radius } = places;
-  const runs = replica.condition === 'runs';
-  const state = runs ? words.states[replica.state] : words.conditions[replica.condition];
+  const isRunning = replica.condition === 'runs';
+  const state = isRunning ? words.states[replica.state] : words.conditions[replica.condition];
   const part = words.parts[replica.part];
-  const detail = part && replica.part !== 'voter' ? `${part}${runs ? '' : ` · ${state}`}` : state;
+  const detail = part && replica.part !== 'voter' ? `${part}${isRunning ? '' : ` · ${state}`}` : state;
   const first = up ? -radius - 27 : radius + 22;
   return html`
-    <g class="node ${runs ? replica.state : replica.condition} ${replica.part}" transform="translate(${x} ${y})">
+    <g class="node ${isRunning ? replica.state : replica.condition} ${replica.part}" transform="translate(${x} ${y})">
       <title>${replica.name}: ${detail}, ${words.term} ${termOf(replica)}</title>
       <circle class="body" r=${radius} />
-      ${runs && replica.timer && !still && html`<${TimerArc} timer=${replica.timer} radius=${radius + 5} />`}
-      ${!runs && replica.condition !== 'unknown' && html`<path class="strike" d="M${-radius * 0.7} ${radius * 0.7}L${radius * 0.7} ${-radius * 0.7}" />`}
+      ${isRunning && replica.timer && !still && html`<${TimerArc} timer=${replica.timer} radius=${radius + 5} />`}
+      ${!isRunning && replica.condition !== 'unknown' && html`<path class="strike" d="M${-radius * 0.7} ${radius * 0.7}L${radius * 0.7} ${-radius * 0.7}" />`}
       <text class="small" y=${-radius * 0.3}>${words.term}</text>
       <text class="number" y=${radius * 0.42}>${termOf(replica)}</text>
       <text class="name halo" y=${first}>${name}</text>
@@ -86,26 +88,28 @@ function TimerArc({ timer, radius }) {
 }
 
 /** Estimates the width of a text. Chinese characters are full-width. */
-const widthOf = text => [...text].reduce((sum, letter) => sum + (letter > '\u2e80' ? 13 : 7), 0);
+const widthOf = text => [...text].reduce((sum, character) => sum + (character > '\u2e80' ? 13 : 7), 0);
 
 /** Draws the link from the leader to another replica, which appears broken if that replica is not responding. */
 function Link({ leader, to, places }) {
   const words = useWords();
   const follower = leader.followers?.find(({ id }) => id === to.id);
-  const [from, end] = [places.places.get(leader.id), places.places.get(to.id)];
+  const from = places.places.get(leader.id);
+  const end = places.places.get(to.id);
   const kind = follower ? (follower.gets_snapshot ? 'snapshot' : '') : 'broken';
   const behind = follower ? behindLeader(leader, follower) : 0;
   const facts = follower && [
     follower.round_trip != null && short(follower.round_trip, words.units),
     follower.gets_snapshot ? words.snapshot : behind > 0 && words.behindShort(number(behind)),
   ].filter(Boolean);
-  const room = Math.max(0, ...(facts || []).map(widthOf)) + 8;
+  const boxWidth = Math.max(0, ...(facts || []).map(widthOf)) + 8;
   // Place labels slightly closer to the follower, so that labels on adjacent links do not overlap.
-  const [x, y] = [from.x + (end.x - from.x) * 0.56, from.y + (end.y - from.y) * 0.56];
+  const x = from.x + (end.x - from.x) * 0.56;
+  const y = from.y + (end.y - from.y) * 0.56;
   return html`
     <g class="link ${kind}">
       <line x1=${from.x} y1=${from.y} x2=${end.x} y2=${end.y} />
-      ${places.labelled && facts && html`<rect x=${x - room / 2} y=${y - facts.length * 8} width=${room} height=${facts.length * 16} />`}
+      ${places.labelled && facts && html`<rect x=${x - boxWidth / 2} y=${y - facts.length * 8} width=${boxWidth} height=${facts.length * 16} />`}
       ${places.labelled && facts?.map((fact, at) => html`<text x=${x} y=${y + 4 + (at - (facts.length - 1) / 2) * 15}>${fact}</text>`)}
     </g>`;
 }

@@ -32,12 +32,12 @@ export function Button({ off = false, onClick, children, ...rest }) {
 }
 
 /** Renders an event as a sentence with the replica as its subject. */
-export function Said({ event, names }) {
+export function EventText({ event, names }) {
   const words = useWords();
   const name = event.replica && (names.get(event.replica) ?? event.replica);
   const text = withNames(event.text[words.language] || event.text.en, names, words);
-  const whole = /[.。!?！？]$/.test(text) ? text : text + words.fullStop;
-  return name ? [html`<b>${words.subject(name)}</b>`, ' ', whole] : whole;
+  const sentence = /[.。!?！？]$/.test(text) ? text : text + words.fullStop;
+  return name ? [html`<b>${words.subject(name)}</b>`, ' ', sentence] : sentence;
 }
 
 /** Replaces the replica IDs in a text with names. */

@@ -3,7 +3,7 @@
 import { html, useMemo, useState } from './preact.js';
 import { lastChange } from './changes.js';
 import { clock } from './format.js';
-import { KindMark, Said } from './shared.js';
+import { KindMark, EventText } from './shared.js';
 import { LongList } from './longlist.js';
 import { useWords } from './words.js';
 
@@ -16,8 +16,8 @@ export function Timeline({ history, frame, selected, choose }) {
   const [kind, setKind] = useState('');
   const { events } = history;
   const shown = useMemo(() => {
-    const fits = event => (!kind || event.kind === kind) && (!replica || (event.replica ?? 'group') === replica);
-    const list = replica || kind ? events.filter(fits) : [...events];
+    const matches = event => (!kind || event.kind === kind) && (!replica || (event.replica ?? 'group') === replica);
+    const list = replica || kind ? events.filter(matches) : [...events];
     return list.reverse();
   }, [events, events.length, replica, kind]);
   const current = selected ? currentIndex(shown, frame, selected) : -1;
@@ -51,7 +51,7 @@ function Sentence({ event, names }) {
   return html`
     <time>${clock(event.time)}</time>
     <${KindMark} kind=${event.kind} />
-    <span class="said"><span class="hidden">${words.kinds[event.kind]}: </span><${Said} event=${event} names=${names} /></span>`;
+    <span class="event-text"><span class="hidden">${words.kinds[event.kind]}: </span><${EventText} event=${event} names=${names} /></span>`;
 }
 
 function Filter({ label, any, value, change, options }) {

@@ -4,21 +4,21 @@ import { html, useEffect, useRef, useState } from './preact.js';
 import { useWords } from './words.js';
 
 /** The number of responses to display. */
-const ANSWERS = 6;
+const RESPONSES_MAX = 6;
 /** The interval at which a watched key is read. */
-const WATCH_EVERY = 300;
+const WATCH_INTERVAL = 300;
 
 export function TryIt({ url, send }) {
   const words = useWords();
   const [key, setKey] = useState('greeting');
   const [value, setValue] = useState('hello');
   const [answers, setAnswers] = useState([]);
-  const tell = text => setAnswers(old => [text, ...old].slice(0, ANSWERS));
-  const [watched, watch] = useWatch(send, tell, words);
-  const put = async () => tell((await send({ action: 'put', key, value })).text);
+  const show = text => setAnswers(old => [text, ...old].slice(0, RESPONSES_MAX));
+  const [watched, watch] = useWatch(send, show, words);
+  const put = async () => show((await send({ action: 'put', key, value })).text);
   const get = async () => {
     const answer = await send({ action: 'get', key });
-    tell(answer.failed ? answer.text : words.got(key, answer.value));
+    show(answer.failed ? answer.text : words.got(key, answer.value));
   };
   const curl = `curl ${quoted(`${url}/keys/${encodeURIComponent(key)}`)}`;
   const ways = [
@@ -43,19 +43,20 @@ export function TryIt({ url, send }) {
 }
 
 /** Watches one key at a time. Returns the key and its setter. */
-function useWatch(send, tell, words) {
+function useWatch(send, show, words) {
   const [key, setKey] = useState(null);
-  const now = useRef();
-  now.current = { tell, words };
+  const latest = useRef();
+  latest.current = { show, words };
   useEffect(() => {
     if (key === null) return undefined;
-    now.current.tell(now.current.words.watching(key));
-    let [watching, last] = [true, undefined];
+    latest.current.show(latest.current.words.watching(key));
+    let watching = true;
+    let last = undefined;
     const read = async () => {
       const { failed, value } = await send({ action: 'get', key });
       if (!watching) return;
-      if (!failed && value !== last) now.current.tell(now.current.words.got(key, last = value));
-      setTimeout(read, WATCH_EVERY);
+      if (!failed && value !== last) latest.current.show(latest.current.words.got(key, last = value));
+      setTimeout(read, WATCH_INTERVAL);
     };
     read();
     return () => { watching = false; };

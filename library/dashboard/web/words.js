@@ -236,18 +236,18 @@ export const Words = createContext(en);
 export const useWords = () => useContext(Words);
 
 /** Returns the previously chosen language, or else the browser's. */
-export function firstLanguage() {
-  const chosen = remembered();
+export function initialLanguage() {
+  const chosen = storedLanguage();
   if (chosen in languages) return chosen;
   return navigator.language.toLowerCase().startsWith('zh') ? 'zh' : 'en';
 }
 
-function remembered() {
+function storedLanguage() {
   // If the browser blocks local storage, the language selection lasts only until the page is
   // closed.
   try { return localStorage.getItem('language') ?? ''; } catch { return ''; }
 }
 
-export function remember(language) {
+export function storeLanguage(language) {
   try { localStorage.setItem('language', language); } catch { /* The choice still applies until the page is closed. */ }
 }
