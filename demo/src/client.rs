@@ -17,7 +17,8 @@ use crate::store::{Put, Store};
 /// The timeout of a request, which ends requests to a paused replica.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Sends requests to the replica with a given ID. After an error, the outcome of a write is unknown.
+/// Sends requests to the replica with a given ID. After an error, the outcome of a write is
+/// unknown.
 pub struct Client {
     ports: Ports,
     http: hyper_util::client::legacy::Client<HttpConnector, Body>,

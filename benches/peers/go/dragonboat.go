@@ -56,7 +56,8 @@ func startDragonboat(id int, dir string, addresses []string) replica {
 	}
 	expert := config.GetDefaultExpertConfig()
 	expert.LogDB, expert.LogDBFactory = config.GetSmallMemLogDBConfig(), tan.Factory
-	// dragonboat has no default timeouts. It gets our heartbeat and hashicorp's default election timeout.
+	// dragonboat has no default timeouts. It gets our heartbeat and hashicorp's default election
+	// timeout.
 	host := must(db.NewNodeHost(config.NodeHostConfig{NodeHostDir: dir, RTTMillisecond: 50, RaftAddress: addresses[id-1], Expert: expert}))
 	settings := config.Config{ReplicaID: uint64(id), ShardID: shard, CheckQuorum: true, PreVote: true, ElectionRTT: 20, HeartbeatRTT: 1}
 	must(0, host.StartReplica(members, false, func(_, _ uint64) sm.IStateMachine { return &dragonboatCounter{} }, settings))

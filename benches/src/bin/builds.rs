@@ -1,8 +1,8 @@
 //! Compares two builds of these benchmarks. Both clusters run at the same time and are measured
 //! alternately in short rounds.
 //!
-//! `builds --before PROGRAM [--after PROGRAM] [--starts 5] [--rounds 4] [--seconds 0.2] [--dir path]
-//! [--json]`
+//! `builds --before PROGRAM [--after PROGRAM] [--starts 5] [--rounds 4] [--seconds 0.2]
+//! [--dir path] [--json]`
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

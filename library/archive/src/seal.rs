@@ -24,8 +24,8 @@ const DECOMPRESSED_BYTES_MAX: u64 = 1 << 30;
 const LEVEL: i32 = 1;
 
 const NEEDS_KEY: &str = "the archive is encrypted; pass its key with --archive-key-file";
-const WRONG_KEY: &str = "the archive is encrypted with another key, or has been tampered with; pass the original \
-     key, or use a new prefix in the archive URL for the new key";
+const WRONG_KEY: &str = "the archive is encrypted with another key, or has been tampered with; \
+    pass the original key, or use a new prefix in the archive URL for the new key";
 const HAS_NO_KEY: &str =
     "the archive is not encrypted; omit the key, or use a new prefix for an encrypted archive";
 

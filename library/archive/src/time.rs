@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, NaiveDateTime};
 
-const HINT: &str = "expected a time such as '2026-12-20 03:12:07' (in UTC), '2026-12-20 05:12:07 +02:00' or '10m \
-     ago'";
+const HINT: &str = "expected a time such as '2026-12-20 03:12:07' (in UTC), '2026-12-20 05:12:07 \
+    +02:00' or '10m ago'";
 use littleraft::Replica;
 use littleraft::internal::to_unix_nanos;
 use littleraft::raw::RawStateMachine;

@@ -1,5 +1,5 @@
-//! A web dashboard for any [Little Raft](https://docs.rs/littleraft) replica. It shows the health of
-//! the cluster, the progress of each log, and the cause of each leader change.
+//! A web dashboard for any [Little Raft](https://docs.rs/littleraft) replica. It shows the health
+//! of the cluster, the progress of each log, and the cause of each leader change.
 //!
 //! ```no_run
 //! # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
@@ -28,8 +28,8 @@
 //! # Reading the source
 //!
 //! A [`Recorder`] turns the status and the events of one replica into reports. `live/merge`
-//! combines the reports of all members into [`frame`]s, and `live/http` streams these to the browser.
-//! The front end is in the `web` directory, and needs no build step.
+//! combines the reports of all members into [`frame`]s, and `live/http` streams these to the
+//! browser. The front end is in the `web` directory, and needs no build step.
 
 #![warn(missing_debug_implementations)]
 

@@ -14,7 +14,10 @@ export class History {
   names = new Map();
   /** Cluster metrics, sampled about once per second. */
   samples = [];
-  /** Leader changes: `{ time, before, after, gone }`. `before` is the previous change, and `gone` is when the leadership ended. */
+  /**
+   * Leader changes: `{ time, before, after, gone }`. `before` is the previous change, and `gone` is
+   * when the leadership ended.
+   */
   changes = [];
 
   get last() {
@@ -70,7 +73,10 @@ function conditionStart(replica, before, now) {
   return old && old.condition === replica.condition ? old.since : now;
 }
 
-/** Returns the reachable leader with the highest term. An unreachable replica may still consider itself the leader. */
+/**
+ * Returns the reachable leader with the highest term. An unreachable replica may still consider
+ * itself the leader.
+ */
 export function leaderOf(frame) {
   const leaders = frame.replicas.filter(({ state, condition }) => state === 'leader' && condition === 'runs');
   return leaders.reduce((best, next) => (best && best.term >= next.term ? best : next), null);

@@ -2,13 +2,16 @@
 
 /** The server sends a frame every second, so a longer gap indicates a lost connection. */
 const SILENCE_MAX = 3000;
-/** Reconnect delays. The delay is longer while the connection is open, because reconnecting resends the whole history. */
+/**
+ * Reconnect delays. The delay is longer while the connection is open, because reconnecting resends
+ * the whole history.
+ */
 const RECONNECT_DELAY = 1000;
 const OPEN_RECONNECT_DELAY = 10000;
 
 /**
- * Passes each frame to `onFrame`. Calls `onLost` with the time of the last frame if the server stops responding, and with `null` once it recovers.
- * Reconnects for as long as the page is open.
+ * Passes each frame to `onFrame`. Calls `onLost` with the time of the last frame if the server
+ * stops responding, and with `null` once it recovers. Reconnects for as long as the page is open.
  */
 export function follow(onFrame, onLost) {
   let source = null;

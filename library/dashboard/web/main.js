@@ -43,7 +43,9 @@ const actions = {
     setLanguage(state.language === 'en' ? 'zh' : 'en');
     storeLanguage(state.language);
   },
-  /** Sends an action to the server, and returns the response with its text in the user's language. */
+  /**
+   * Sends an action to the server, and returns the response with its text in the user's language.
+   */
   async send(request) {
     try {
       const response = await fetch('do', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(request) });

@@ -97,7 +97,10 @@ function optionsOf(plot, width, setHovered) {
   };
 }
 
-/** Formats an axis tick given in seconds. Seconds are shown only if ticks are less than a minute apart. */
+/**
+ * Formats an axis tick given in seconds. Seconds are shown only if ticks are less than a minute
+ * apart.
+ */
 const formatTick = (at, step) => new Date(at * 1000).toTimeString().slice(0, step < 60 ? 8 : 5);
 
 function useDark() {

@@ -54,7 +54,10 @@ function lag(words, leader, follower) {
   return entries ? words.behind(number(entries)) : words.level;
 }
 
-/** The action buttons. Each toggles in place between an action and its opposite, so that it keeps the focus. */
+/**
+ * The action buttons. Each toggles in place between an action and its opposite, so that it keeps
+ * the focus.
+ */
 function Actions({ replica, leader, act }) {
   const words = useWords();
   const { condition, name } = replica;

@@ -90,7 +90,10 @@ function TimerArc({ timer, radius }) {
 /** Estimates the width of a text. Chinese characters are full-width. */
 const widthOf = text => [...text].reduce((sum, character) => sum + (character > '\u2e80' ? 13 : 7), 0);
 
-/** Draws the link from the leader to another replica, which appears broken if that replica is not responding. */
+/**
+ * Draws the link from the leader to another replica, which appears broken if that replica is not
+ * responding.
+ */
 function Link({ leader, to, places }) {
   const words = useWords();
   const follower = leader.followers?.find(({ id }) => id === to.id);

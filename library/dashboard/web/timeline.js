@@ -40,7 +40,10 @@ export function Timeline({ history, frame, selected, choose }) {
     </section>`;
 }
 
-/** Returns the index of the selected event if it belongs to `frame`, and otherwise that of the newest event up to `frame`. */
+/**
+ * Returns the index of the selected event if it belongs to `frame`, and otherwise that of the
+ * newest event up to `frame`.
+ */
 function currentIndex(events, frame, selected) {
   if (selected?.frame === frame && events.includes(selected)) return events.indexOf(selected);
   return events.findIndex(event => event.frame.time <= frame.time);

@@ -73,7 +73,10 @@ function Copy({ text, what }) {
       onClick=${async () => setDone(await copy(text))}>${done ? words.copied : words.copy}</button>`;
 }
 
-/** Copies text to the clipboard. The Clipboard API requires localhost or HTTPS, so this falls back to `execCommand`. */
+/**
+ * Copies text to the clipboard. The Clipboard API requires localhost or HTTPS, so this falls back
+ * to `execCommand`.
+ */
 async function copy(text) {
   try {
     await navigator.clipboard.writeText(text);

@@ -35,7 +35,9 @@ export function Verdict({ health, lost, now }) {
 const problemText = ({ replica, kind, behind, since }, words) =>
   words.problem[kind](replica.name, kind === 'behind' ? number(behind) : clock(since ?? replica.since));
 
-/** Shows whether a majority remains after each number of failures, and highlights the current row. */
+/**
+ * Shows whether a majority remains after each number of failures, and highlights the current row.
+ */
 export function Majority({ health }) {
   const words = useWords();
   const { all, up, needed, unknown } = health;

@@ -32,7 +32,8 @@ pub trait Handler: Send + Sync + 'static {
     fn unreachable(&self, address: &str, error: &io::Error);
 
     /// Reports that the endpoint at `address` has closed all its connections and that its host
-    /// refuses new ones, so its process has probably ended. Called repeatedly while that is the case.
+    /// refuses new ones, so its process has probably ended. Called repeatedly while that is the
+    /// case.
     fn crashed(&self, address: &str) {
         let _ = address;
     }

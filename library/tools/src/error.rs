@@ -14,7 +14,11 @@ use thiserror::Error;
 #[non_exhaustive]
 pub enum RecoverError {
     /// The directory contains no replica data.
-    #[error("{} contains no replica data; specify the data directory of a replica that has log entries, or import a state without a log into a new cluster", dir.display())]
+    #[error(
+        "{} contains no replica data; specify the data directory of a replica that has log \
+         entries, or import a state without a log into a new cluster",
+        dir.display()
+    )]
     NoReplica {
         /// The directory that was searched.
         dir: PathBuf,
@@ -86,7 +90,8 @@ pub enum RecoverError {
     },
     /// The backup can only be restored with the stager of its state machine.
     #[error(
-        "the state machine of this backup has a stager; restore it with the application's own binary"
+        "the state machine of this backup has a stager; restore it with the application's own \
+         binary"
     )]
     NeedsStager,
     /// Synced data in the directory is missing or corrupt.

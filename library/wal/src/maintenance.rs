@@ -269,9 +269,9 @@ impl Shared {
         let _ = self.dir().remove_file(name);
     }
 
-    /// Ensures that the next segment exists and has at least `required` bytes. Returns `false` if there
-    /// is no space for it. If `fill` is set, the segment is zero-filled, which makes later writes
-    /// faster.
+    /// Ensures that the next segment exists and has at least `required` bytes. Returns `false` if
+    /// there is no space for it. If `fill` is set, the segment is zero-filled, which makes later
+    /// writes faster.
     pub(crate) fn prepare(
         &self,
         maintenance: &mut MaintenanceState,
@@ -397,8 +397,8 @@ impl Shared {
     }
 
     /// Creates a file of `planned` bytes. If there is not enough disk space, the size is halved
-    /// repeatedly, but never below `required`. If the planned size would leave little free space, the
-    /// minimum size is used instead.
+    /// repeatedly, but never below `required`. If the planned size would leave little free space,
+    /// the minimum size is used instead.
     fn make_file(
         &self,
         planned: u64,

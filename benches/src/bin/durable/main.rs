@@ -32,7 +32,8 @@ fn main() -> ExitCode {
     let mut floor = Floor::prepare(dir.clone());
     let mut cluster = Cluster::start(dir);
     let leader = cluster.leader();
-    cluster.at(leader).write(CLIENTS[1], time); // Warm up, so that the first WAL segments are allocated.
+    // Warm up, so that the first WAL segments are allocated.
+    cluster.at(leader).write(CLIENTS[1], time);
     let mut floors = Vec::new();
     let mut lags = Vec::new();
     let mut results = vec![Vec::new(); CLIENTS.len()];

@@ -129,7 +129,10 @@ pub enum Error {
     #[error("no endpoint is known; set --endpoints or LITTLE_RAFT_ENDPOINTS")]
     NoEndpoints,
     /// No endpoint has returned its status, for these reasons.
-    #[error("cannot reach a replica ({}); check the admin addresses and the credentials", .0.join(", "))]
+    #[error(
+        "cannot reach a replica ({}); check the admin addresses and the credentials",
+        .0.join(", ")
+    )]
     Unreachable(Vec<String>),
     /// These two endpoints belong to different clusters, each of which has a leader.
     #[error(

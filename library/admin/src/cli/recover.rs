@@ -27,7 +27,8 @@ pub struct RecoverArgs {
     /// Data directory of a stopped member
     #[arg(long)]
     data_dir: PathBuf,
-    /// Directory of its durable state machine, if this binary can open one [default: DATA_DIR/state]
+    /// Directory of its durable state machine, if this binary can open one
+    /// [default: DATA_DIR/state]
     #[arg(long)]
     state_dir: Option<PathBuf>,
     /// Perform the recovery instead of describing it. Entries that were stored only on the other
@@ -115,8 +116,8 @@ pub fn describe_survivor(
     )
 }
 
-/// Describes what `command` does if it is run with `--accept-data-loss`. `extra_lines` contains additional
-/// list items, each of which ends with a newline.
+/// Describes what `command` does if it is run with `--accept-data-loss`. `extra_lines` contains
+/// additional list items, each of which ends with a newline.
 pub fn describe_consequences(survivor: &Survivor, command: &str, extra_lines: &str) -> String {
     let last = survivor.last;
     let uncommitted = match last.index - survivor.committed {

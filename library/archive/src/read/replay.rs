@@ -88,8 +88,8 @@ impl Archive {
                 (replay, snapshot, _) = pass(&last)?;
             }
             if read(replay.machine()) != revision {
-                let reason = "the requested revision has not been archived yet, or a single log entry \
-                     advanced the state past that revision";
+                let reason = "the requested revision has not been archived yet, or a single log \
+                    entry advanced the state past that revision";
                 return Err(ArchiveError::TargetNotFound(reason.into()));
             }
         }

@@ -34,8 +34,8 @@ pub struct Status {
     pub corruption: Option<String>,
     /// The difference between this replica's wall clock and cluster time, in either direction.
     pub clock_offset: Duration,
-    /// The last error of the snapshots, merges or deletions, if they have failed twice in a row. The
-    /// archive then keeps growing, and restores take longer. Only the leader reports it.
+    /// The last error of the snapshots, merges or deletions, if they have failed twice in a row.
+    /// The archive then keeps growing, and restores take longer. Only the leader reports it.
     pub maintenance_error: Option<String>,
 }
 

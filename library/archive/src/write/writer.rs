@@ -40,8 +40,8 @@ pub(super) struct Writer<'a, M: RawStateMachine> {
 }
 
 impl<'a, M: RawStateMachine> Writer<'a, M> {
-    /// Creates a writer that resumes from the state in the store. If this replica's `previous` writer
-    /// failed while writing the same run of segments, the new writer continues that writer's
+    /// Creates a writer that resumes from the state in the store. If this replica's `previous`
+    /// writer failed while writing the same run of segments, the new writer continues that writer's
     /// snapshot upload. If the upload restarted after every failure, a large snapshot might never
     /// complete on an unreliable store.
     pub fn take_over(job: &'a Job<M>, previous: &mut Option<Self>) -> Result<Self> {

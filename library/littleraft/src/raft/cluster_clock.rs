@@ -70,8 +70,8 @@ impl ClusterClock {
             let direction = if now.wall > expected { "ahead" } else { "back" };
             let seconds = jump / 1_000_000_000;
             tracing::warn!(
-                "the wall clock has jumped {direction} by {seconds} s; command timestamps will converge \
-                 on it by at most 100 ms per second"
+                "the wall clock has jumped {direction} by {seconds} s; command timestamps will \
+                 converge on it by at most 100 ms per second"
             );
         }
     }

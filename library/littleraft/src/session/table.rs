@@ -94,8 +94,8 @@ impl Sessions {
         self.time
     }
 
-    /// Registers a session at `index`. If there are then more than `max_sessions` sessions, evicts the
-    /// least recently used session.
+    /// Registers a session at `index`. If there are then more than `max_sessions` sessions, evicts
+    /// the least recently used session.
     pub fn register(&mut self, id: u64, index: u64, max_sessions: usize) {
         let state = SessionState {
             used: index,

@@ -112,7 +112,8 @@ impl SnapshotReceiver {
         let mut partial =
             match current.take_if(|partial| partial.base == chunk.base && partial.name == name) {
                 Some(partial) => partial,
-                // The chunk may be a delayed one from an earlier transfer. If not, its sender restarts.
+                // The chunk may be a delayed one from an earlier transfer. If not, its sender
+                // restarts.
                 None if chunk.offset > 0 && current.is_some() => {
                     return Ok(SnapshotOutcome::NextOffset(0));
                 }

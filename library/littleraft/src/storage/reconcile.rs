@@ -46,8 +46,8 @@ pub(crate) fn reconcile<M: RawStateMachine>(
             .verify(log_start)
             .map_or_else(|error| error.to_string(), |()| "it was not restored".into());
         return Err(StartError::CorruptState(format!(
-            "the log begins after {log_start}, but the newest state is from {state_end}: a snapshot is \
-             missing or corrupt ({corruption})"
+            "the log begins after {log_start}, but the newest state is from {state_end}: a \
+             snapshot is missing or corrupt ({corruption})"
         )));
     }
     check_same_cluster(&at, storage)?;
@@ -91,8 +91,8 @@ fn stored_index<M: RawStateMachine>(machine: &M, last: u64) -> Result<u64, Start
         _ if last == 0 => Err(StartError::ExistingState),
         index => {
             let text = format!(
-                "`applied_index` returns {index}, but the log ends at {last}; a state that was restored \
-                 from a backup must reset it to zero"
+                "`applied_index` returns {index}, but the log ends at {last}; a state that was \
+                 restored from a backup must reset it to zero"
             );
             Err(StartError::Machine(io::Error::other(text).into()))
         }
@@ -155,8 +155,9 @@ pub fn persisted_meta<M: RawStateMachine>(
             })?;
             if base.position != position {
                 let text = format!(
-                    "`last_persisted` returns the position {position} with the library state of {}; a state \
-                     machine that stores each command by itself must implement `applied_index`",
+                    "`last_persisted` returns the position {position} with the library state of \
+                     {}; a state machine that stores each command by itself must implement \
+                     `applied_index`",
                     base.position
                 );
                 return Err(StartError::Machine(io::Error::other(text).into()));

@@ -188,8 +188,8 @@ fn with_hint(error: io::Error) -> io::Error {
             | CertificateError::UnsupportedSignatureAlgorithmContext { .. }
             | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
         ) => {
-            "; replace its certificate, which must be X.509 v3, must not be a CA, and must use a key \
-             and a signature that rustls supports"
+            "; replace its certificate, which must be X.509 v3, must not be a CA, and must use a \
+             key and a signature that rustls supports"
         }
         Error::InvalidCertificate(_) | Error::NoCertificatesPresented => {
             "; replace its certificate"
