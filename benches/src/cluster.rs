@@ -4,15 +4,15 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
-use std::sync::atomic::AtomicU32;
-use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use tempfile::TempDir;
 
 use crate::child::{SUBCOMMAND, WriteStats};
+use crate::temp_dir_in;
 
 const REPLICAS: u64 = 3;
 /// The timeout for each step, which is generous enough for a busy host.
@@ -23,7 +23,7 @@ pub struct Cluster {
     program: PathBuf,
     members: Vec<Member>,
     addresses: String,
-    dir: PathBuf,
+    dir: TempDir,
     has_witness: bool,
 }
 
@@ -65,18 +65,11 @@ impl Cluster {
     /// Like [`start_with`](Self::start_with), but runs the replicas from `program`, which must be
     /// one of these benchmarks.
     pub fn start_program(program: PathBuf, dir: Option<PathBuf>, has_witness: bool) -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let name = format!(
-            "little-raft-bench-{}-{}",
-            std::process::id(),
-            COUNT.fetch_add(1, Relaxed)
-        );
-        let dir = dir.unwrap_or_else(std::env::temp_dir).join(name);
         let mut cluster = Self {
             program,
             members: Vec::new(),
             addresses: free_addresses(),
-            dir,
+            dir: temp_dir_in(dir),
             has_witness,
         };
         for id in 1..=REPLICAS {
@@ -159,7 +152,7 @@ impl Cluster {
     fn spawn(&self, id: u64) -> Member {
         let mut process = Command::new(&self.program)
             .args([SUBCOMMAND, &id.to_string(), &self.addresses])
-            .arg(self.dir.join(id.to_string()))
+            .arg(self.dir.path().join(id.to_string()))
             .args(self.has_witness.then(|| REPLICAS.to_string()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -195,7 +188,6 @@ impl Drop for Cluster {
         for member in &mut self.members {
             member.kill();
         }
-        let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
 

@@ -6,6 +6,7 @@ mod cluster;
 mod figures;
 mod options;
 mod report;
+mod temp;
 mod transfer;
 
 pub use child::{Counter, WriteStats, run_replica_if_child};
@@ -13,3 +14,4 @@ pub use cluster::{Cluster, Member, MemberStatus};
 pub use figures::{Spread, median};
 pub use options::Options;
 pub use report::{Bound, Report};
+pub use temp::temp_dir_in;

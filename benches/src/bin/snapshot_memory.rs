@@ -4,14 +4,14 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::process::{self, ExitCode};
+use std::fs;
+use std::process::ExitCode;
 use std::time::Duration;
-use std::{env, fs};
 
 use littleraft::config::Config;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Context, Replica, StateMachine};
-use littleraft_benches::{Bound, Options, Report, Spread};
+use littleraft_benches::{Bound, Options, Report, Spread, temp_dir_in};
 use serde::{Deserialize, Serialize};
 
 const VALUE_BYTES: usize = 250;
@@ -32,15 +32,14 @@ impl StateMachine for Store {
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
     let options = Options::from_command_line();
-    let parent = options.or("--dir", env::temp_dir());
-    let dir = parent.join(format!("snapshot-memory-{}", process::id()));
+    let dir = temp_dir_in(options.find("--dir"));
     let mut config = Config::default();
     config.timeout = Duration::from_secs(300);
     let replica = Replica::builder(1)
         .members([(1, "first")])
         .cluster(MemoryCluster::new().link(1))
         .config(config)
-        .data_dir(&dir)
+        .data_dir(dir.path().join("1"))
         .start(Store::default)?;
 
     // Later rounds reveal memory that the allocator has kept from an earlier snapshot.
@@ -51,7 +50,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
         peaks.push(peak_megabytes()?);
     }
     replica.stop().wait()?;
-    fs::remove_dir_all(dir)?;
+    dir.close()?;
 
     let mut report = Report::new("snapshot_memory", &options);
     let target = Bound::AtMost(1_540.0);

@@ -132,8 +132,8 @@ pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> 
 /// ```
 /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/../littleraft/doc/three.rs"));
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let base = std::env::temp_dir().join(format!("recover-{}", std::process::id()));
-/// # let _ = std::fs::remove_dir_all(&base);
+/// # let temp_dir = tempfile::tempdir()?;
+/// # let base = temp_dir.path();
 /// # let dir = base.join("2");
 /// # let hub = MemoryCluster::new();
 /// # let start = |id: u64| {
@@ -154,7 +154,6 @@ pub fn inspect_cluster(dir: impl AsRef<Path>) -> Result<Survivor, RecoverError> 
 /// let replica = start(2)?; // with its original settings
 /// assert_eq!(replica.propose(1).wait()?, 4);
 /// # replica.stop().wait()?;
-/// # std::fs::remove_dir_all(&base)?;
 /// # Ok(())
 /// # }
 /// ```

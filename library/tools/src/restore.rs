@@ -196,13 +196,13 @@ impl Restoration {
 /// ```
 /// use littleraft_tools::restore::{Restoration, restore_cluster};
 ///
-/// # fn main() -> Result<(), littleraft_tools::RecoverError> {
-/// # let dir = std::env::temp_dir().join(format!("little-raft-restored-{}", std::process::id()));
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let base = tempfile::tempdir()?;
+/// # let dir = base.path().join("1");
 /// let members = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
 /// let restoration = Restoration::new(1, members, "9f86d081"); // the backup's checksum
 /// let cluster = restore_cluster(&dir, &restoration)?; // the same for members 2 and 3
 /// let (position, library) = restoration.machine_at(); // store these with the restored state
-/// # std::fs::remove_dir_all(&dir).expect("it was made");
 /// # drop((cluster, position, library));
 /// # Ok(())
 /// # }

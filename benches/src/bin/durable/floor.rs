@@ -10,7 +10,8 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use littleraft_benches::median;
+use littleraft_benches::{median, temp_dir_in};
+use tempfile::TempDir;
 
 const SUBCOMMAND: &str = "be-floor";
 const PROCESSES: usize = 3;
@@ -29,7 +30,7 @@ pub struct Round {
 /// Three processes that are ready to measure.
 pub struct Floor {
     probes: Vec<Probe>,
-    dir: PathBuf,
+    _dir: TempDir,
 }
 
 struct Probe {
@@ -40,17 +41,15 @@ struct Probe {
 
 impl Floor {
     pub fn prepare(dir: Option<PathBuf>) -> Self {
-        let name = format!("little-raft-floor-{}", std::process::id());
-        let dir = dir.unwrap_or_else(std::env::temp_dir).join(name);
-        std::fs::create_dir_all(&dir).expect("failed to create the directory");
+        let dir = temp_dir_in(dir);
         let mut probes: Vec<Probe> = (0..PROCESSES)
-            .map(|index| Probe::start(&dir, index))
+            .map(|index| Probe::start(dir.path(), index))
             .collect();
         let addresses: Vec<String> = probes.iter_mut().map(Probe::receive).collect();
         for (index, probe) in probes.iter_mut().enumerate() {
             probe.send(&addresses[(index + 1) % PROCESSES]);
         }
-        Self { probes, dir }
+        Self { probes, _dir: dir }
     }
 
     /// Runs the measurement in all three processes concurrently, and returns the median of the
@@ -76,7 +75,6 @@ impl Drop for Floor {
             let _ = probe.process.kill();
             let _ = probe.process.wait();
         }
-        let _ = std::fs::remove_dir_all(&self.dir);
     }
 }
 

@@ -250,8 +250,8 @@ mod tests {
     fn key_update_needs_no_response() {
         let certified = rcgen::generate_simple_self_signed(["localhost".to_owned()]);
         let certified = certified.unwrap();
-        let name = format!("little-raft-key-update-{}.pem", std::process::id());
-        let file = std::env::temp_dir().join(name);
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("identity.pem");
         fs::write(
             &file,
             certified.cert.pem() + &certified.signing_key.serialize_pem(),
@@ -282,6 +282,5 @@ mod tests {
         let sealed = session.seal(b"two");
         (&stream).write_all(&sealed).unwrap();
         assert_eq!(&acceptor.join().unwrap(), b"onetwo");
-        fs::remove_file(file).unwrap();
     }
 }
