@@ -71,11 +71,11 @@ impl Arguments {
 
     /// Returns the options for each run.
     pub(crate) fn options(&self) -> Options {
-        let wrong = |text| Self::command().error(ErrorKind::ValueValidation, text);
+        let invalid = |text| Self::command().error(ErrorKind::ValueValidation, text);
         let faults: Result<Faults, String> = self.faults.parse();
         Options {
             replicas: self.replicas,
-            faults: faults.unwrap_or_else(|text| wrong(text).exit()),
+            faults: faults.unwrap_or_else(|text| invalid(text).exit()),
             fault_ms: self.fault_ms,
             trace: self.trace,
             disks: self.disks,
@@ -83,7 +83,7 @@ impl Arguments {
     }
 
     /// Returns a command that reproduces the run of `seed` with `options`.
-    pub(crate) fn command_of(&self, seed: u64, options: &Options) -> String {
+    pub(crate) fn repro_command(&self, seed: u64, options: &Options) -> String {
         let Options {
             faults, fault_ms, ..
         } = options;
@@ -99,11 +99,11 @@ impl Arguments {
         command
     }
 
-    pub(crate) fn is_over(&self, ran_for: Duration) -> bool {
+    pub(crate) fn has_expired(&self, elapsed: Duration) -> bool {
         let minutes = self
             .minutes
             .map(|minutes| Duration::from_secs(60 * minutes));
-        minutes.is_some_and(|minutes| ran_for >= minutes)
+        minutes.is_some_and(|minutes| elapsed >= minutes)
     }
 }
 
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     /// Parses the arguments after `--`.
-    fn repeated(command: &str) -> Arguments {
+    fn parse_command(command: &str) -> Arguments {
         let (_, flags) = command
             .split_once(" -- ")
             .expect("command should contain `--`");
@@ -138,7 +138,7 @@ mod tests {
             .parse()
             .expect("fault names should be valid");
         options.fault_ms = 5_333;
-        let again = repeated(&arguments.command_of(7, &options));
-        assert_eq!((again.range(), again.options()), (7..8, options));
+        let reparsed = parse_command(&arguments.repro_command(7, &options));
+        assert_eq!((reparsed.range(), reparsed.options()), (7..8, options));
     }
 }

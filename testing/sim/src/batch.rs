@@ -14,16 +14,16 @@ pub fn in_order<T: Send>(
     mut visit: impl FnMut(&T) -> ControlFlow<()>,
 ) {
     let next = AtomicU64::new(seeds.start);
-    let is_over = AtomicBool::new(false);
+    let is_stopped = AtomicBool::new(false);
     let (done, reports) = mpsc::channel();
     thread::scope(|scope| {
         for _ in 0..jobs.max(1) {
             let done = done.clone();
             let next = &next;
-            let is_over = &is_over;
+            let is_stopped = &is_stopped;
             let run = &run;
             scope.spawn(move || {
-                while !is_over.load(Ordering::Relaxed) {
+                while !is_stopped.load(Ordering::Relaxed) {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
                     if seed >= seeds.end || done.send((seed, run(seed))).is_err() {
                         return;
@@ -32,14 +32,14 @@ pub fn in_order<T: Send>(
             });
         }
         drop(done);
-        let mut early = BTreeMap::new();
-        let mut wanted = seeds.start;
+        let mut out_of_order = BTreeMap::new();
+        let mut next_seed = seeds.start;
         for (seed, report) in reports {
-            early.insert(seed, report);
-            while let Some(report) = early.remove(&wanted) {
-                wanted += 1;
+            out_of_order.insert(seed, report);
+            while let Some(report) = out_of_order.remove(&next_seed) {
+                next_seed += 1;
                 if visit(&report).is_break() {
-                    is_over.store(true, Ordering::Relaxed);
+                    is_stopped.store(true, Ordering::Relaxed);
                     return;
                 }
             }

@@ -28,20 +28,20 @@ impl Clock {
     }
 
     /// Returns the clock's reading at simulated time `now`.
-    pub(crate) fn shows(&self, now: u64) -> u64 {
+    pub(crate) fn read(&self, now: u64) -> u64 {
         let gained = now as i64 * self.drift / 1_000_000;
         self.offset + now.saturating_add_signed(gained)
     }
 
     /// Returns the simulated time at which the clock reaches `deadline`, or `None` if it never
     /// does.
-    pub(crate) fn reaches(&self, deadline: u64) -> Option<u64> {
-        let shown = deadline.saturating_sub(self.offset);
-        if shown > 1 << 60 {
+    pub(crate) fn time_of(&self, deadline: u64) -> Option<u64> {
+        let reading = deadline.saturating_sub(self.offset);
+        if reading > 1 << 60 {
             return None;
         }
         let rate = 1_000_000 + self.drift;
-        Some((u128::from(shown) * 1_000_000 / rate as u128) as u64 + 1)
+        Some((u128::from(reading) * 1_000_000 / rate as u128) as u64 + 1)
     }
 }
 

@@ -51,26 +51,26 @@ impl Corruption {
             return Some(0);
         }
         disk.change(path, |bytes| {
-            let begin = used_sector(bytes, random)?;
-            let end = (begin + SECTOR_BYTES).min(bytes.len());
-            let at = begin + random.below((end - begin) as u64) as usize;
+            let start = used_sector(bytes, random)?;
+            let end = (start + SECTOR_BYTES).min(bytes.len());
+            let at = start + random.below((end - start) as u64) as usize;
             match self {
                 Self::Bit => bytes[at] ^= 1 << random.below(8),
-                Self::Zeros => bytes[begin..end].fill(0),
+                Self::Zeros => bytes[start..end].fill(0),
                 Self::Truncated => bytes.truncate(at),
                 Self::ZeroedTail => bytes[at..].fill(0),
-                _ => bytes[begin..end].fill_with(|| random.next() as u8),
+                _ => bytes[start..end].fill_with(|| random.next() as u8),
             }
             let is_sector = matches!(self, Self::Zeros | Self::Garbage);
-            Some(if is_sector { begin } else { at })
+            Some(if is_sector { start } else { at })
         })
     }
 }
 
 fn used_sector(bytes: &[u8], random: &mut Random) -> Option<usize> {
-    let is_used = |begin: &usize| {
-        let end = (begin + SECTOR_BYTES).min(bytes.len());
-        bytes[*begin..end].iter().any(|byte| *byte != 0)
+    let is_used = |start: &usize| {
+        let end = (start + SECTOR_BYTES).min(bytes.len());
+        bytes[*start..end].iter().any(|byte| *byte != 0)
     };
     let used: Vec<usize> = (0..bytes.len())
         .step_by(SECTOR_BYTES)

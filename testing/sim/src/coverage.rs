@@ -14,11 +14,11 @@ impl Coverage {
         }
     }
 
-    pub(crate) fn count(&mut self, name: &'static str, more: u64) {
+    pub(crate) fn count(&mut self, name: &'static str, increment: u64) {
         let known = self.counts.iter_mut().find(|(known, _)| *known == name);
         match known {
-            Some((_, count)) => *count += more,
-            None => self.counts.push((name, more)),
+            Some((_, count)) => *count += increment,
+            None => self.counts.push((name, increment)),
         }
     }
 

@@ -50,7 +50,7 @@ pub(crate) fn step(world: &mut World<'_, impl Simulated>) -> Result<(), Violatio
         .expect("event queue should never be empty");
     world.now = time;
     world.clients.history.now = time;
-    world.ledger.open().now = time;
+    world.ledger.lock().now = time;
     world.clients.committed = world.checks.committed();
     let Some(event) = defer_if_stalled(world, event) else {
         return Ok(());
@@ -101,7 +101,7 @@ fn dispatch(world: &mut World<'_, impl Simulated>, event: SimEvent) {
 fn check_results(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     world.clients.poll();
     let mut reached = std::mem::take(&mut world.clients.reached);
-    reached.append(&mut world.ledger.open().reached);
+    reached.append(&mut world.ledger.lock().reached);
     for what in reached.into_iter().chain(world.checks.reached()) {
         world.reach(what);
     }

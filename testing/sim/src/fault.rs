@@ -183,9 +183,9 @@ impl Faults {
     }
 
     /// Picks a random subset of the faults for one run.
-    pub(crate) fn some(&self, random: &mut Random) -> Self {
-        let drawn = Fault::ALL.into_iter().filter(|_| random.chance(600));
-        Self(drawn.filter(|fault| self.allows(*fault)).collect())
+    pub(crate) fn random_subset(&self, random: &mut Random) -> Self {
+        let chosen = Fault::ALL.into_iter().filter(|_| random.chance(600));
+        Self(chosen.filter(|fault| self.allows(*fault)).collect())
     }
 
     pub(crate) fn allows(&self, fault: Fault) -> bool {
@@ -208,7 +208,7 @@ pub(crate) struct FaultState {
     /// Until this time, each new leader is partitioned soon after its election.
     pub(crate) isolate_leaders_until: u64,
     /// The latest joint membership version for which a partition was scheduled.
-    pub(crate) endangered_change: u64,
+    pub(crate) partitioned_version: u64,
     /// The replicas that received a forged removal notice.
     pub(crate) got_forged_removal: BTreeSet<u64>,
     pub(crate) data_loss: Option<DataLoss>,
@@ -220,7 +220,7 @@ impl FaultState {
             allowed,
             are_active: true,
             isolate_leaders_until: 0,
-            endangered_change: 0,
+            partitioned_version: 0,
             got_forged_removal: BTreeSet::new(),
             data_loss: None,
         }
@@ -240,19 +240,19 @@ impl FromStr for Faults {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let mut meant = Vec::new();
+        let mut faults = Vec::new();
         for name in text.split(',').filter(|name| *name != "none") {
-            let before = meant.len();
-            let is_meant = |fault: &Fault| name == "all" || fault.flag() == name;
-            meant.extend(Fault::ALL.into_iter().filter(is_meant));
-            if meant.len() == before {
+            let before = faults.len();
+            let is_named = |fault: &Fault| name == "all" || fault.flag() == name;
+            faults.extend(Fault::ALL.into_iter().filter(is_named));
+            if faults.len() == before {
                 return Err(format!(
                     "unknown fault {name}; available faults: {}",
                     Self::all()
                 ));
             }
         }
-        Ok(Self(meant))
+        Ok(Self(faults))
     }
 }
 

@@ -24,7 +24,7 @@ fn main() -> ExitCode {
         tally.add(report);
         print::report(report, &arguments);
         let has_failed = report.violation.is_some() && !arguments.keep_going;
-        if has_failed || arguments.is_over(started_at.elapsed()) {
+        if has_failed || arguments.has_expired(started_at.elapsed()) {
             ControlFlow::Break(())
         } else {
             ControlFlow::Continue(())

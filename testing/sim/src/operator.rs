@@ -11,7 +11,7 @@ use crate::clock::SECOND;
 /// The time after which no message related to a membership change can still be in flight.
 pub(crate) const QUIET_NANOS: u64 = 2 * SECOND;
 /// The time after which the operator gives a joining replica the addresses of all members.
-pub(crate) const JOIN_PATIENCE: u64 = 3 * SECOND;
+pub(crate) const JOIN_RETRY_NANOS: u64 = 3 * SECOND;
 
 #[derive(Default)]
 pub(crate) struct Operator {

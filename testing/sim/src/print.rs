@@ -50,7 +50,7 @@ fn failure(report: &Report, arguments: &Arguments) {
         let seconds = failed.virtual_nanos as f64 / 1e9;
         let invariant = failed.invariant;
         let what = &failed.what;
-        let command = arguments.command_of(seed, &failed.options);
+        let command = arguments.repro_command(seed, &failed.options);
         eprintln!("seed {seed}, after {seconds:.3} s: {invariant}: {what}");
         eprintln!("Reproduce it with: {command} --trace");
     }

@@ -18,8 +18,8 @@ use littleraft_testing::internal::random::Random;
 use crate::histogram::Histogram;
 
 /// The number of concurrent commands.
-const UNDER_WAY: usize = 64;
-const FLUSH_TIME: Duration = Duration::from_micros(200);
+const IN_FLIGHT: usize = 64;
+const SYNC_TIME: Duration = Duration::from_micros(200);
 
 fn start(disk: &SimDisk) -> Replica<Histogram> {
     let mut config = Config::default();
@@ -38,15 +38,15 @@ fn start(disk: &SimDisk) -> Replica<Histogram> {
 
 /// Proposes commands until the replica stops. Returns the highest count in any of the replica's
 /// responses.
-fn propose_until_it_stops(replica: &Replica<Histogram>) -> u64 {
-    let mut under_way: VecDeque<Pending<u64, ProposeError>> = VecDeque::new();
+fn propose_until_stopped(replica: &Replica<Histogram>) -> u64 {
+    let mut in_flight: VecDeque<Pending<u64, ProposeError>> = VecDeque::new();
     let mut acknowledged = 0;
     loop {
         if replica.status().stopped.is_none() {
-            under_way.resize_with(UNDER_WAY, || replica.propose(vec![0].into()));
+            in_flight.resize_with(IN_FLIGHT, || replica.propose(vec![0].into()));
         }
-        match under_way.pop_front().map(Pending::wait) {
-            Some(answer) => acknowledged = acknowledged.max(answer.unwrap_or(0)),
+        match in_flight.pop_front().map(Pending::wait) {
+            Some(response) => acknowledged = acknowledged.max(response.unwrap_or(0)),
             None => return acknowledged,
         }
     }
@@ -56,21 +56,21 @@ fn propose_until_it_stops(replica: &Replica<Histogram>) -> u64 {
 fn acknowledged_commands_survive_power_failures() {
     let mut random = Random::new(1);
     let disk = SimDisk::default();
-    disk.set_flush_time(FLUSH_TIME);
+    disk.set_sync_time(SYNC_TIME);
     let mut acknowledged = 0;
     for incarnation in 1..=50 {
         let replica = start(&disk);
         let count = |machine: &Histogram| machine.0.get(&0).copied().unwrap_or(0);
-        let there = replica
+        let recovered = replica
             .read(count)
             .wait()
             .expect("single replica should serve reads");
         assert!(
-            there >= acknowledged,
-            "incarnation {incarnation} has only {there} of {acknowledged} commands"
+            recovered >= acknowledged,
+            "incarnation {incarnation} has only {recovered} of {acknowledged} commands"
         );
         disk.fail_after(random.below(200), Failure::Power);
-        acknowledged = acknowledged.max(propose_until_it_stops(&replica));
+        acknowledged = acknowledged.max(propose_until_stopped(&replica));
         replica
             .stop()
             .wait()

@@ -65,7 +65,7 @@ pub struct Report {
 }
 
 /// Returns the message of a panic.
-pub(crate) fn text_of(panic: &(dyn Any + Send)) -> String {
+pub(crate) fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| text.to_string());
     text.or(panic.downcast_ref::<String>().cloned())
         .unwrap_or_default()

@@ -8,25 +8,25 @@ fn last_line(arguments: &[&str]) -> String {
         .args(arguments)
         .output();
     let output = command.expect("simulator should start");
-    let printed = output.stdout;
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}");
-    let printed = String::from_utf8(printed).expect("output should be UTF-8");
-    printed.lines().last().unwrap_or_default().into()
+    let stdout = output.stdout;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stderr}");
+    let stdout = String::from_utf8(stdout).expect("output should be UTF-8");
+    stdout.lines().last().unwrap_or_default().into()
 }
 
 #[test]
 fn summary_is_independent_of_job_count() {
     let with = |jobs| last_line(&["--json", "--seeds", "3", "--jobs", jobs]);
-    let alone = with("1");
-    let together = with("3");
+    let sequential = with("1");
+    let parallel = with("3");
     let hash = |line: &str| {
         let (_, rest) = line
             .split_once("\"hash\": ")
             .expect("summary should contain a hash");
         rest.to_owned()
     };
-    assert_eq!(hash(&alone), hash(&together));
+    assert_eq!(hash(&sequential), hash(&parallel));
     let names = [
         "seeds",
         "failed",
@@ -38,7 +38,10 @@ fn summary_is_independent_of_job_count() {
         "operations_per_s",
     ];
     for name in names {
-        assert!(alone.contains(&format!("\"{name}\": ")), "{alone}");
+        assert!(
+            sequential.contains(&format!("\"{name}\": ")),
+            "{sequential}"
+        );
     }
-    assert!(alone.contains("\"coverage\": {\""), "{alone}");
+    assert!(sequential.contains("\"coverage\": {\""), "{sequential}");
 }

@@ -47,16 +47,16 @@ impl RawStateMachine for BuggyMachine {
         })
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
-        let least = u64::from(self.1 == Bug::Snapshot) + 1;
-        let pairs = self.0.iter().filter(|(_, count)| **count >= least);
+        let min_count = u64::from(self.1 == Bug::Snapshot) + 1;
+        let pairs = self.0.iter().filter(|(_, count)| **count >= min_count);
         Ok(pairs
             .flat_map(|(value, count)| [*value].into_iter().chain(count.to_le_bytes()))
             .collect())
     }
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
-        let mut good = Histogram::default();
-        good.restore(snapshot)?;
-        self.0 = good.0.into_iter().collect();
+        let mut histogram = Histogram::default();
+        histogram.restore(snapshot)?;
+        self.0 = histogram.0.into_iter().collect();
         Ok(())
     }
 }
@@ -78,7 +78,7 @@ fn correct_state_machine_passes() {
     let passed = simulate(Histogram::default, bytes, 1..=20).expect("simulation should pass");
     assert!(passed.applied > 1_000, "{passed:?}");
     assert!(passed.reached["command retried"] > 100, "{passed:?}");
-    for met in [
+    for point in [
         "witness dropped replicated entries",
         "witness transferred leadership",
         "reads by token",
@@ -87,18 +87,18 @@ fn correct_state_machine_passes() {
         "conditional command applied",
         "conditional membership change applied",
     ] {
-        assert!(passed.reached.contains_key(met), "{met}: {passed:?}");
+        assert!(passed.reached.contains_key(point), "{point}: {passed:?}");
     }
 }
 
 #[test]
 fn each_bug_is_detected_and_diagnosed() {
-    for (wrong, text) in [
+    for (bug, text) in [
         (Bug::Order, "not deterministic"),
         (Bug::Clock, "not deterministic"),
         (Bug::Snapshot, "snapshot is incomplete"),
     ] {
-        let failed = simulate(|| BuggyMachine(HashMap::new(), wrong), bytes, 1..=200);
+        let failed = simulate(|| BuggyMachine(HashMap::new(), bug), bytes, 1..=200);
         let failed = failed.expect_err("simulation should fail");
         assert!(failed.to_string().contains(text), "{failed}");
         assert!(failed.to_string().contains("(incarnation "), "{failed}");
@@ -147,17 +147,17 @@ fn printed_command_reproduces_the_failure() {
     assert_eq!(cargo, format!("cargo test -p littleraft-sim {flags}"));
 
     let program = std::env::current_exe().expect("test binary should have a path");
-    let again = std::process::Command::new(program)
+    let rerun = std::process::Command::new(program)
         .args([test, "--exact", "--nocapture"])
         .env(name, run)
         .output();
-    let again = again.expect("test binary should start").stderr;
-    let again = String::from_utf8_lossy(&again);
+    let rerun = rerun.expect("test binary should start").stderr;
+    let rerun = String::from_utf8_lossy(&rerun);
     let first = text
         .lines()
         .next()
         .expect("failure message should not be empty");
-    assert!(again.contains(first), "{again}\nfirst: {first}");
+    assert!(rerun.contains(first), "{rerun}\nfirst: {first}");
 }
 
 #[test]
@@ -189,16 +189,16 @@ struct Stored {
     count: u64,
     disk: SimDisk,
     stored: (LogId, LibraryState),
-    flushes: bool,
+    syncs: bool,
 }
 
 impl Stored {
-    fn open(disk: &SimDisk, flushes: bool) -> io::Result<Self> {
-        let mut kept = Self {
+    fn open(disk: &SimDisk, syncs: bool) -> io::Result<Self> {
+        let mut machine = Self {
             count: 0,
             disk: disk.clone(),
             stored: Default::default(),
-            flushes,
+            syncs,
         };
         if let Ok(file) = disk.open(Path::new("machine/state")) {
             let mut numbers = [0; 24];
@@ -206,13 +206,13 @@ impl Stored {
             let number = |at: usize| u64::from_le_bytes(numbers[at..at + 8].try_into().unwrap());
             let mut library = vec![0; file.length()? as usize - numbers.len()];
             file.read_at(&mut library, numbers.len() as u64)?;
-            kept.count = number(0);
-            kept.stored = (
+            machine.count = number(0);
+            machine.stored = (
                 LogId::new(number(8), number(16)),
                 LibraryState(library.into()),
             );
         }
-        Ok(kept)
+        Ok(machine)
     }
 }
 
@@ -246,7 +246,7 @@ impl DurableStateMachine for Stored {
         let state = Path::new("machine/state");
         let file = self.disk.create(new)?;
         file.write_at(&[&numbers.concat()[..], &library.0].concat(), 0)?;
-        if self.flushes {
+        if self.syncs {
             file.sync_data()?;
         }
         self.disk.rename(new, state)?;
@@ -266,8 +266,8 @@ impl DurableStateMachine for Stored {
 
 #[test]
 fn missing_sync_in_durable_state_machine_is_detected() {
-    let run = |flushes: bool, seeds| {
-        let mut simulation = Simulation::durable(|disk| Stored::open(disk, flushes), bytes);
+    let run = |syncs: bool, seeds| {
+        let mut simulation = Simulation::durable(|disk| Stored::open(disk, syncs), bytes);
         // Do not inject corruption, because this state machine has no checksum with which to detect
         // corrupted files.
         simulation.options.faults = "kill,all-lose-power,full-disk,loss".parse().unwrap();

@@ -23,7 +23,7 @@ fn seeds_pass_and_reach_only_listed_coverage_points() {
         assert!(report.committed > 0, "{report:?}");
         for (name, _) in report.coverage.counts() {
             let is_listed = listed.counts().any(|(other, _)| other == name);
-            assert!(is_listed, "{name:?} is not listed in REACHED");
+            assert!(is_listed, "{name:?} is not listed in COVERAGE_POINTS");
         }
     }
 }

@@ -12,16 +12,16 @@ use littleraft_core::{EntryKind, MemberId, Message, Proposal, ReplicaId};
 
 use super::{Violation, ensure, replicas, violation};
 
-const STARTS: &str = "`start` succeeds under normal conditions";
-const ARRIVES: &str = "a message that is sent repeatedly is eventually delivered";
+const START: &str = "`start` succeeds under normal conditions";
+const DELIVERY: &str = "a message that is sent repeatedly is eventually delivered";
 const UNALTERED: &str = "messages are delivered unaltered or not at all";
 const LARGE: &str = "messages of up to `max_message_bytes` are delivered";
-const QUICK: &str = "`send` does not block, even if the recipient is unreachable";
+const NON_BLOCKING: &str = "`send` does not block, even if the recipient is unreachable";
 
 /// The time within which a message must be delivered.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time limit for 1,000 calls to `send`, which is generous to allow for a busy host.
-const SENT_WITHIN: Duration = Duration::from_secs(5);
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Checks that a transport delivers messages intact and never blocks in `send`. A real cluster then
 /// runs over the transport: a replica joins and receives a snapshot, and another one restarts
@@ -57,31 +57,31 @@ fn check_delivery<C: Cluster>(
         start(&mut one, addresses[0])?,
         start(&mut two, addresses[1])?,
     ];
-    arrives(&one, (2, addresses[1]), &inboxes[1], 100, ARRIVES)?;
-    arrives(&two, (1, addresses[0]), &inboxes[0], 100, ARRIVES)?;
+    check_arrival(&one, (2, addresses[1]), &inboxes[1], 100, DELIVERY)?;
+    check_arrival(&two, (1, addresses[0]), &inboxes[0], 100, DELIVERY)?;
     let largest = one.max_message_bytes() - Message::OVERHEAD_BYTES;
-    arrives(&one, (2, addresses[1]), &inboxes[1], largest, LARGE)?;
+    check_arrival(&one, (2, addresses[1]), &inboxes[1], largest, LARGE)?;
     let [unroutable, routable] = [3, 2].map(|to| Box::new(message(to, 1, 10_000)));
     let started_at = Instant::now();
     for _ in 0..500 {
         one.send(addresses[2], unroutable.clone());
         one.send(addresses[1], routable.clone());
     }
-    let took = started_at.elapsed();
-    let found = || format!("1,000 calls took {took:?}");
-    ensure(took < SENT_WITHIN, QUICK, found)
+    let elapsed = started_at.elapsed();
+    let found = || format!("1,000 calls took {elapsed:?}");
+    ensure(elapsed < SEND_TIMEOUT, NON_BLOCKING, found)
 }
 
 /// Starts a transport, and returns the messages that it delivers.
 fn start(transport: &mut impl Cluster, address: &str) -> Result<Receiver<Message>, Violation> {
     let (sender, delivered) = channel();
     let started = transport.start(channel_inbox(address, sender));
-    started.map_err(|error| violation(STARTS, error))?;
+    started.map_err(|error| violation(START, error))?;
     Ok(delivered)
 }
 
 /// Sends messages until one arrives.
-fn arrives(
+fn check_arrival(
     from: &impl Cluster,
     (to, address): (u64, &str),
     inbox: &Receiver<Message>,

@@ -50,8 +50,8 @@ struct State {
     locks: BTreeSet<PathBuf>,
     operations: u64,
     failure: Option<(u64, Failure)>,
-    is_dead: bool,
-    room: Option<u64>,
+    has_lost_power: bool,
+    capacity: Option<u64>,
     /// One in this many reads fails.
     failing_reads: Option<u64>,
     reads: u64,
@@ -59,7 +59,7 @@ struct State {
     /// Whether an operation has failed since the last restart.
     has_failed_operation: bool,
     /// The duration of a sync, in real time.
-    flush_time: Duration,
+    sync_time: Duration,
 }
 
 /// A rename that affects more than one directory. As on a journaling file system, it is atomic, and
@@ -235,7 +235,7 @@ impl SimDisk {
     /// Panics if there is no file at `path`.
     pub fn set_length(&self, path: &Path, bytes: u64) -> io::Result<()> {
         let mut state = self.state();
-        state.begin()?;
+        state.begin_operation()?;
         let id = *state.live.get(path).expect("file should exist");
         state.grow(id, bytes as usize)?;
         state.files[id].set_length(bytes as usize);
@@ -266,16 +266,16 @@ impl SimDisk {
     }
 
     /// Sets the free space, in bytes. `None` means unlimited.
-    pub fn set_room(&self, more: Option<u64>) {
+    pub fn set_free_space(&self, extra_bytes: Option<u64>) {
         let mut state = self.state();
         let used = state.used();
-        state.room = more.map(|more| used + more);
+        state.capacity = extra_bytes.map(|extra_bytes| used + extra_bytes);
     }
 
     /// Sets the duration of each sync, in real time. Use this only for replicas that run on real
     /// threads.
-    pub fn set_flush_time(&self, flush_time: Duration) {
-        self.state().flush_time = flush_time;
+    pub fn set_sync_time(&self, sync_time: Duration) {
+        self.state().sync_time = sync_time;
     }
 
     /// Makes log and snapshot reads fail with probability `1 / one_in`. `None` disables read
@@ -301,7 +301,7 @@ impl SimDisk {
         for file in &mut state.files {
             file.tear(random);
         }
-        state.revive();
+        state.reset_faults();
     }
 
     /// Returns whether a disk operation has failed since the last restart. After such a failure,
@@ -315,17 +315,17 @@ impl SimDisk {
         let mut state = self.state();
         let power = |(_, failure): &mut (u64, Failure)| *failure == Failure::Power;
         state.failure.take_if(power);
-        !state.is_dead
+        !state.has_lost_power
     }
 
     /// Returns whether a scheduled power failure has happened.
     pub fn has_lost_power(&self) -> bool {
-        self.state().is_dead
+        self.state().has_lost_power
     }
 
     /// Simulates a process crash on a host that keeps running, so all written data survives.
-    pub fn survive_kill(&self) {
-        self.state().revive();
+    pub fn recover_from_kill(&self) {
+        self.state().reset_faults();
     }
 }
 
@@ -345,16 +345,16 @@ impl File {
 
     /// Writes to the page cache. `chance` selects which of the affected dirty sectors are written
     /// back first.
-    fn write(&mut self, bytes: &[u8], offset: usize, chance: u64) {
+    fn write(&mut self, bytes: &[u8], offset: usize, seed: u64) {
         if bytes.is_empty() {
             return;
         }
         let end = offset + bytes.len();
         let sectors = offset / SECTOR_BYTES..end.div_ceil(SECTOR_BYTES);
-        let again: Vec<usize> = self.dirty.range(sectors.clone()).copied().collect();
-        again
+        let rewritten: Vec<usize> = self.dirty.range(sectors.clone()).copied().collect();
+        rewritten
             .into_iter()
-            .filter(|sector| mix(chance + *sector as u64).is_multiple_of(2))
+            .filter(|sector| mix(seed + *sector as u64).is_multiple_of(2))
             .for_each(|sector| self.write_back(sector));
         if end > self.bytes.len() {
             self.bytes.resize(end, 0);
@@ -373,7 +373,7 @@ impl File {
         }
     }
 
-    fn flush(&mut self) {
+    fn sync(&mut self) {
         mem::take(&mut self.dirty)
             .into_iter()
             .for_each(|sector| self.write_back(sector));
@@ -381,26 +381,26 @@ impl File {
     }
 
     /// Simulates a failed sync: all pages are marked clean, but only some are written.
-    fn fail_to_flush(&mut self, chance: u64) {
+    fn fail_to_sync(&mut self, seed: u64) {
         mem::take(&mut self.dirty)
             .into_iter()
-            .filter(|sector| mix(chance + *sector as u64).is_multiple_of(2))
+            .filter(|sector| mix(seed + *sector as u64).is_multiple_of(2))
             .for_each(|sector| self.write_back(sector));
     }
 
     fn write_back(&mut self, sector: usize) {
-        let begin = sector * SECTOR_BYTES;
-        let end = (begin + SECTOR_BYTES).min(self.bytes.len());
+        let start = sector * SECTOR_BYTES;
+        let end = (start + SECTOR_BYTES).min(self.bytes.len());
         if end > self.durable.len() {
             self.durable.resize(end, 0);
         }
-        self.durable[begin..end].copy_from_slice(&self.bytes[begin..end]);
+        self.durable[start..end].copy_from_slice(&self.bytes[start..end]);
     }
 }
 
 impl State {
-    fn revive(&mut self) {
-        (self.failure, self.is_dead, self.has_failed_operation) = (None, false, false);
+    fn reset_faults(&mut self) {
+        (self.failure, self.has_lost_power, self.has_failed_operation) = (None, false, false);
         self.locks.clear();
     }
 
@@ -416,13 +416,13 @@ impl State {
     }
 
     /// Counts an operation, and returns an error if it is scheduled to fail.
-    fn begin(&mut self) -> io::Result<()> {
+    fn begin_operation(&mut self) -> io::Result<()> {
         self.operations += 1;
         match self.failure {
-            _ if self.is_dead => Err(io::Error::other("simulated power failure")),
+            _ if self.has_lost_power => Err(io::Error::other("simulated power failure")),
             Some((at, failure)) if self.operations > at => {
                 self.failure = None;
-                self.is_dead = failure == Failure::Power;
+                self.has_lost_power = failure == Failure::Power;
                 self.has_failed_operation = true;
                 Err(io::Error::other("simulated I/O error"))
             }
@@ -447,8 +447,12 @@ impl State {
     }
 
     fn grow(&mut self, id: usize, length: usize) -> io::Result<()> {
-        let more = length.saturating_sub(self.files[id].bytes.len()) as u64;
-        if more > 0 && self.room.is_some_and(|room| self.used() + more > room) {
+        let extra_bytes = length.saturating_sub(self.files[id].bytes.len()) as u64;
+        if extra_bytes > 0
+            && self
+                .capacity
+                .is_some_and(|capacity| self.used() + extra_bytes > capacity)
+        {
             self.has_failed_operation = true;
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -465,7 +469,7 @@ impl Disk for SimDisk {
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.state();
-        state.begin()?;
+        state.begin_operation()?;
         let id = state.files.len();
         state.files.push(File::default());
         state.live.insert(path.to_path_buf(), id);
@@ -474,7 +478,7 @@ impl Disk for SimDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state();
-        state.begin()?;
+        state.begin_operation()?;
         let inside = state.live.iter().filter(|(path, _)| path.starts_with(from));
         let renamed = |(path, id): (&PathBuf, &usize)| {
             let rest = path.iter().skip(from.iter().count());
@@ -499,7 +503,7 @@ impl Disk for SimDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state();
-        state.begin()?;
+        state.begin_operation()?;
         let removed = state.live.remove(path);
         removed.map(drop).ok_or(io::ErrorKind::NotFound.into())
     }
@@ -515,14 +519,14 @@ impl Disk for SimDisk {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state();
-        state.begin()?;
+        state.begin_operation()?;
         let mut moves = state.moves.iter();
         let latest = moves.rposition(|moved| moved.directories.contains(dir));
         state.commit_moves(latest.map_or(0, |at| at + 1));
-        let is_here = |path: &Path| path.parent() == Some(dir);
+        let is_in_dir = |path: &Path| path.parent() == Some(dir);
         let state = &mut *state;
-        state.durable.retain(|path, _| !is_here(path));
-        let names = state.live.iter().filter(|(path, _)| is_here(path));
+        state.durable.retain(|path, _| !is_in_dir(path));
+        let names = state.live.iter().filter(|(path, _)| is_in_dir(path));
         let names = names.map(|(path, id)| (path.clone(), *id));
         state.durable.extend(names);
         Ok(())
@@ -553,15 +557,15 @@ impl DiskFile for SimFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.disk.state();
         let offset = offset as usize;
-        let outcome = state.begin();
+        let outcome = state.begin_operation();
         let written = match outcome {
             Ok(()) => bytes.len(),
             // A failed write is partial.
             Err(_) => bytes.len() / 2,
         };
         state.grow(self.id, offset + written)?;
-        let chance = state.operations;
-        state.files[self.id].write(&bytes[..written], offset, chance);
+        let seed = state.operations;
+        state.files[self.id].write(&bytes[..written], offset, seed);
         outcome
     }
 
@@ -578,30 +582,30 @@ impl DiskFile for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let flush_time = self.disk.state().flush_time;
-        thread::sleep(flush_time);
+        let sync_time = self.disk.state().sync_time;
+        thread::sleep(sync_time);
         let mut state = self.disk.state();
-        let outcome = state.begin();
-        let chance = state.operations;
-        let is_dead = state.is_dead;
+        let outcome = state.begin_operation();
+        let seed = state.operations;
+        let has_lost_power = state.has_lost_power;
         let file = &mut state.files[self.id];
         match &outcome {
-            Ok(()) => file.flush(),
-            Err(_) if is_dead => {}
-            Err(_) => file.fail_to_flush(chance),
+            Ok(()) => file.sync(),
+            Err(_) if has_lost_power => {}
+            Err(_) => file.fail_to_sync(seed),
         }
         outcome
     }
 
     fn reserve(&self, bytes: u64) -> io::Result<()> {
         let mut state = self.disk.state();
-        state.begin()?;
+        state.begin_operation()?;
         state.grow(self.id, bytes as usize)?;
-        let chance = state.operations;
+        let seed = state.operations;
         let file = &mut state.files[self.id];
         let length = file.bytes.len();
         if bytes as usize > length {
-            file.write(&vec![0; bytes as usize - length], length, chance);
+            file.write(&vec![0; bytes as usize - length], length, seed);
         }
         Ok(())
     }

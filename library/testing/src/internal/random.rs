@@ -1,6 +1,9 @@
 //! Deterministic random numbers and hashing.
 
 /// The SplitMix64 generator, which is small, fast and portable.
+///
+/// A seed must keep reproducing the same run, so this is not taken from a crate, whose sequence
+/// could change in any release.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::{TICK, TestCluster};
 
 /// The time within which a cluster without faults must recover.
-const RECOVERY: Duration = Duration::from_secs(120);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl<M: RawStateMachine> TestCluster<M> {
     /// Ends all faults, restarts the crashed hosts, and checks that the replicas agree. Returns the
@@ -35,9 +35,9 @@ impl<M: RawStateMachine> TestCluster<M> {
         self.has_random_faults.send_replace(false);
         self.heal();
         self.restart_crashed(self.ids());
-        let Ok(mut reads) = timeout(RECOVERY, self.read_at_same_index(value)).await else {
+        let Ok(mut reads) = timeout(RECOVERY_TIMEOUT, self.read_at_same_index(value)).await else {
             let reasons = Vec::from_iter(self.members().iter().map(describe));
-            panic!("the replicas have not caught up within {RECOVERY:?}: {reasons:#?}");
+            panic!("the replicas have not caught up within {RECOVERY_TIMEOUT:?}: {reasons:#?}");
         };
         for replica in self.members() {
             if let Some(mismatch) = replica.status().digest_mismatch {
@@ -65,7 +65,7 @@ impl<M: RawStateMachine> TestCluster<M> {
         &self,
         value: impl Fn(&M) -> T + Clone + Send + 'static,
     ) -> Vec<(u64, StaleRead<T>)> {
-        while all(&self.members(), |replica| replica.read(|_| ()))
+        while request_all(&self.members(), |replica| replica.read(|_| ()))
             .await
             .is_none()
         {
@@ -73,7 +73,8 @@ impl<M: RawStateMachine> TestCluster<M> {
         }
         // Timers and the application's tasks may keep the log growing.
         loop {
-            let reads = all(&self.members(), |replica| replica.read_stale(value.clone())).await;
+            let reads =
+                request_all(&self.members(), |replica| replica.read_stale(value.clone())).await;
             if let Some(reads) = reads
                 && reads
                     .iter()
@@ -110,7 +111,7 @@ impl<M: RawStateMachine> TestCluster<M> {
 }
 
 /// Sends a request to all replicas at once, and returns the results if none has failed.
-async fn all<M: RawStateMachine, T, E>(
+async fn request_all<M: RawStateMachine, T, E>(
     replicas: &[Replica<M>],
     request: impl Fn(&Replica<M>) -> Pending<T, E>,
 ) -> Option<Vec<(u64, T)>> {

@@ -103,8 +103,8 @@ impl Hosts {
         self.add(id);
         self.crash(id);
         self.shared.record(format!("{id} starts"));
-        let again = app.clone();
-        let restart = Rc::new(move |hosts: &Rc<Self>| hosts.start(id, &again).map(drop));
+        let same_app = app.clone();
+        let restart = Rc::new(move |hosts: &Rc<Self>| hosts.start(id, &same_app).map(drop));
         let previous = self.get(id).restart.replace(restart);
         drop(previous);
         let disk = self.get(id).disk.clone();

@@ -259,7 +259,7 @@ impl<M: RawStateMachine> TestCluster<M> {
     /// Takes all free space on a host's disk. The log can still use the few kilobytes that it has
     /// preallocated, and any space that it frees.
     pub fn fill_disk(&self, id: u64) {
-        self.hosts.get(id).disk.set_room(Some(0));
+        self.hosts.get(id).disk.set_free_space(Some(0));
         self.record(format!("the disk of {id} is full"));
     }
 
@@ -268,7 +268,7 @@ impl<M: RawStateMachine> TestCluster<M> {
         for id in self.ids() {
             let mut host = self.hosts.get(id);
             host.is_paused = false;
-            host.disk.set_room(None);
+            host.disk.set_free_space(None);
         }
         let mut state = self.hosts.shared.lock();
         state.network.cut.clear();

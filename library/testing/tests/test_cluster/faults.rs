@@ -238,15 +238,15 @@ async fn random_faults_lose_no_acknowledged_write() {
                 (acknowledged, unknown)
             })
         });
-        let mut least = 0;
-        let mut most = 0;
+        let mut min = 0;
+        let mut max = 0;
         for client in clients {
             let (acknowledged, unknown) = client.await.unwrap();
-            least += acknowledged;
-            most += acknowledged + unknown;
+            min += acknowledged;
+            max += acknowledged + unknown;
         }
         let total = cluster.assert_agreement(|counter| counter.0).await;
-        assert!(least > 0 && (least..=most).contains(&total));
+        assert!(min > 0 && (min..=max).contains(&total));
     });
     test.await;
 }

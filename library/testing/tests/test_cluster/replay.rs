@@ -1,4 +1,4 @@
-//! A seed determines a run, and a failure says how to replay it.
+//! A seed determines a run, and a failure shows how to replay it.
 
 use std::env;
 use std::ops::RangeInclusive;

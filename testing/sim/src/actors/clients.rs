@@ -50,11 +50,11 @@ pub(crate) fn send_request(world: &mut World<'_, impl Simulated>) {
         world.reach("request submitted to a joining replica");
         world.request_command(id);
     }
-    let pause_max = world
+    let interval_max = world
         .disks
         .as_ref()
-        .map_or(40 * MILLI, Disks::request_pause_max);
-    let after = world.random.between(MILLI, pause_max);
+        .map_or(40 * MILLI, Disks::request_interval_max);
+    let after = world.random.between(MILLI, interval_max);
     world.enqueue(after, SimEvent::Request);
 }
 
@@ -69,52 +69,52 @@ fn read_stale(world: &mut World<'_, impl Simulated>, id: u64) {
     let Some(running) = &mut host.running else {
         return;
     };
-    let floor = running.applied();
+    let min_index = running.applied();
     let contact = running.progress().contact;
     let is_alone = running.membership().voters().eq([ReplicaId(id)]);
-    let received_at = host.clock.shows(host.received_at);
+    let received_at = host.clock.read(host.received_at);
     if contact > received_at + campaign + SLACK_NANOS && !is_alone {
-        let late = (contact - received_at) / MILLI;
+        let excess_millis = (contact - received_at) / MILLI;
         let text = format!(
-            "replica {id} reported a contact time {late} ms after the last message \
+            "replica {id} reported a contact time {excess_millis} ms after the last message \
                  that it received"
         );
         world.violate("stale reads", text);
     }
     let pending = world.with_replica(id, |_, replica| replica.read_stale(|_| ()));
-    let read = pending.map(|pending| Operation::Read(Read::Stale(floor, pending)));
-    world.clients.open.extend(read);
+    let read = pending.map(|pending| Operation::Read(Read::Stale(min_index, pending)));
+    world.clients.pending.extend(read);
 }
 
 /// Checks that each proposal error reports its real cause.
 pub(crate) fn check_errors(world: &mut World<'_, impl Simulated>) {
     use Unavailable::{ApplyPaused, Busy, DiskFull, Joining, NoLeader, Rejected, Repairing};
-    for (then, error) in std::mem::take(&mut world.clients.errors) {
+    for (submitted, error) in std::mem::take(&mut world.clients.errors) {
         // Any error is acceptable if the replica has stopped since the command was submitted.
         let Some(now) = world
-            .submission(then.incarnation.id)
-            .filter(|now| now.incarnation == then.incarnation)
+            .submission(submitted.incarnation.id)
+            .filter(|now| now.incarnation == submitted.incarnation)
         else {
             continue;
         };
-        let is_late = Duration::from_nanos(now.at - then.at) >= then.timeout;
-        let is_true = match error {
+        let is_late = Duration::from_nanos(now.at - submitted.at) >= submitted.timeout;
+        let is_justified = match error {
             ProposeError::Unknown(UnknownCause::Timeout) => is_late,
-            ProposeError::Unknown(UnknownCause::Snapshot) => now.installs > then.installs,
+            ProposeError::Unknown(UnknownCause::Snapshot) => now.installs > submitted.installs,
             ProposeError::Unavailable(ApplyPaused) => world.environment.apply_errors > 0,
             ProposeError::Unavailable(NoLeader | Rejected(_) | Joining(_)) => is_late,
             ProposeError::TermMismatch { wanted, current } => {
-                then.only_in == Some(wanted) && current != wanted
+                submitted.required_term == Some(wanted) && current != wanted
             }
             ProposeError::Unavailable(DiskFull) => world.faults.allows(Fault::FullDisk),
             ProposeError::Unavailable(Busy) => {
-                world.environment.has_little_room() || then.is_lagging
+                world.environment.has_low_uncommitted_limit() || submitted.is_lagging
             }
             ProposeError::Unavailable(Repairing) => is_late && world.faults.data_loss.is_some(),
             // Simulated commands are never too large.
             _ => false,
         };
-        if !is_true {
+        if !is_justified {
             let invariant = match error {
                 ProposeError::Unknown(_) => "causes of unknown outcomes",
                 _ => "causes of rejections",
@@ -124,7 +124,7 @@ pub(crate) fn check_errors(world: &mut World<'_, impl Simulated>) {
                 format!(
                     "{} returned \"{error}\", but the condition that this error reports did \
                      not occur",
-                    then.incarnation
+                    submitted.incarnation
                 ),
             );
         }

@@ -35,7 +35,7 @@ pub(crate) fn check_commit_pause(world: &mut World<'_, impl Simulated>) {
             world.violate("commits during repairs", text);
         }
         Some((index, _)) if index == committed => {}
-        _ if disks.is_built && world.ledger.open().last() > watch.appended => {
+        _ if disks.is_built && world.ledger.lock().last() > watch.appended => {
             watch.latest = Some((committed, now));
             if world.hosts.values().any(|host| host.repair.is_some()) {
                 world.reach("commits continued during a repair");

@@ -24,13 +24,13 @@ pub(crate) fn run_leader_tasks<M: Simulated>(world: &mut World<'_, M>) {
     for id in running.collect::<Vec<_>>() {
         let running = world.member(id);
         let progress = running.progress();
-        let known = running.leader_tasks.take();
+        let current = running.leader_tasks.take();
         if progress.state != State::Leader {
             continue;
         }
         let term = progress.term;
         let time = world.cluster_time(id);
-        let tasks = match known.filter(|tasks| tasks.term() == term) {
+        let tasks = match current.filter(|tasks| tasks.term() == term) {
             Some(mut tasks) => {
                 tasks.poll(time);
                 propose_due_commands(world, id, &mut tasks, time);

@@ -8,7 +8,7 @@ use crate::bootstrap::Members;
 use crate::clock::MILLI;
 use crate::events::SimEvent;
 use crate::fault::DataLoss;
-use crate::operator::{JOIN_PATIENCE, PendingChange};
+use crate::operator::{JOIN_RETRY_NANOS, PendingChange};
 use crate::settings::setup::Mode;
 use crate::state_machine::Simulated;
 use crate::world::World;
@@ -24,7 +24,10 @@ pub(crate) fn supervise(world: &mut World<'_, impl Simulated>) {
         let members = world.members();
         // Its only contact may have been removed.
         if world.now > restart_at && !members.is_empty() && world.hosts[&id].is_joining() {
-            world.operator.joins.insert(id, world.now + JOIN_PATIENCE);
+            world
+                .operator
+                .joins
+                .insert(id, world.now + JOIN_RETRY_NANOS);
             world.host(id).setup.join_at = members;
             world.kill(id);
         }
@@ -58,8 +61,8 @@ fn initialize_any(world: &mut World<'_, impl Simulated>) {
 fn correct_addresses(world: &mut World<'_, impl Simulated>) {
     let correction = |member: &Member| {
         let actual = world.addresses.address_of(member.id.0);
-        let matters = world.can_move() || world.hosts[&member.id.0].running.is_none();
-        (matters && actual != member.address).then_some(Change::SetAddress(member.id, actual))
+        let is_relevant = world.can_move() || world.hosts[&member.id.0].running.is_none();
+        (is_relevant && actual != member.address).then_some(Change::SetAddress(member.id, actual))
     };
     let changes = Vec::from_iter(world.checks.members().members.iter().filter_map(correction));
     if changes.is_empty() || !world.operator.changes.is_empty() {
@@ -118,14 +121,14 @@ pub(crate) fn stop_unknown_peers(world: &mut World<'_, impl Simulated>) {
         let is_joining = world.faults.data_loss == Some(DataLoss::Replaced(*id));
         if !members.contains(id) && !is_joining {
             host.halt();
-            host.is_gone = true;
+            host.is_decommissioned = true;
         }
         // A delayed join request has added the replica again after its removal.
         if members.contains(id)
-            && host.is_gone
+            && host.is_decommissioned
             && world.faults.data_loss != Some(DataLoss::Lost(*id))
         {
-            host.is_gone = false;
+            host.is_decommissioned = false;
             to_start.push(*id);
         }
     }
@@ -138,8 +141,8 @@ pub(crate) fn stop_unknown_peers(world: &mut World<'_, impl Simulated>) {
 /// membership version.
 pub(crate) fn poll_changes(world: &mut World<'_, impl Simulated>) {
     let all = std::mem::take(&mut world.operator.changes).into_iter();
-    let (ended, open): (Vec<_>, Vec<_>) = all.partition(|change| change.pending.is_ready());
-    world.operator.changes = open;
+    let (ended, remaining): (Vec<_>, Vec<_>) = all.partition(|change| change.pending.is_ready());
+    world.operator.changes = remaining;
     for ended in ended {
         let PendingChange {
             if_version,
@@ -165,31 +168,34 @@ pub(crate) fn poll_changes(world: &mut World<'_, impl Simulated>) {
 }
 
 fn note_members(world: &mut World<'_, impl Simulated>, now: &Membership) {
-    let learns =
+    let is_permanent_learner =
         |member: &Member| member.role == Some(Role::Learner) && !member.promote_when_caught_up;
-    let met = [
+    let points = [
         (now.timing.is_some(), "cluster-wide timeouts set"),
         (
             now.members.iter().any(|member| member.priority > 0),
             "member priority set",
         ),
-        (now.members.iter().any(learns), "permanent learner present"),
+        (
+            now.members.iter().any(is_permanent_learner),
+            "permanent learner present",
+        ),
     ];
-    let met = met.into_iter().filter(|(is_met, _)| *is_met);
-    met.for_each(|(_, what)| world.reach(what));
+    let points = points.into_iter().filter(|(is_reached, _)| *is_reached);
+    points.for_each(|(_, what)| world.reach(what));
 }
 
 /// Checks all completed transfers. The reported successor must be a different replica that has
 /// actually been leader.
 pub(crate) fn poll_transfers(world: &mut World<'_, impl Simulated>) {
     let all = std::mem::take(&mut world.operator.transfers).into_iter();
-    let (ended, open): (Vec<_>, Vec<_>) = all.partition(|(_, pending)| pending.is_ready());
-    world.operator.transfers = open;
+    let (ended, remaining): (Vec<_>, Vec<_>) = all.partition(|(_, pending)| pending.is_ready());
+    world.operator.transfers = remaining;
     for (former, pending) in ended {
         let Ok(leader) = pending.wait() else { continue };
         world.reach("leadership transfer completed");
-        let leads = world.leaders.values().any(|known| *known == leader.0);
-        if !leads || Some(leader.0) == former {
+        let has_led = world.leaders.values().any(|known| *known == leader.0);
+        if !has_led || Some(leader.0) == former {
             let text = format!(
                 "replica {leader} was reported as the successor of {former:?}, but did not take over"
             );

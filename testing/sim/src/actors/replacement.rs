@@ -25,7 +25,7 @@ pub(crate) fn operate(world: &mut World<'_, impl Simulated>) {
         Some(DataLoss::Lost(id)) => {
             let host = world.hosts.get_mut(&id).expect("replica should exist");
             host.halt();
-            host.is_gone = true;
+            host.is_decommissioned = true;
             let is_witness = host.setup.is_witness;
             // Do not reuse the ID if replicas can move. The new replica would be added at the
             // address that was originally assigned to this ID, and another replica may have

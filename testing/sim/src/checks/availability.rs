@@ -10,24 +10,28 @@ impl Checks {
     /// must form a majority of every membership that may be in effect. They must also include a
     /// replica that is eligible to become the leader, and that either has all committed entries or
     /// can fetch the missing entries from a witness.
-    pub(crate) fn are_enough(&self, is_well: impl Fn(u64) -> bool) -> bool {
-        self.are_enough_directories(|id| is_well(id.replica.0))
+    pub(crate) fn can_make_progress(&self, is_healthy: impl Fn(u64) -> bool) -> bool {
+        self.can_make_progress_on(|id| is_healthy(id.replica.0))
     }
 
-    /// Like [`are_enough`](Self::are_enough), for the data directories that last ran.
-    pub(crate) fn are_enough_directories(&self, is_well: impl Fn(MemberId) -> bool) -> bool {
-        let is_well = |id| is_well(id) && self.model(id).is_some();
+    /// Like [`can_make_progress`](Self::can_make_progress), for the data directories that last ran.
+    pub(crate) fn can_make_progress_on(&self, is_healthy: impl Fn(MemberId) -> bool) -> bool {
+        let is_healthy = |id| is_healthy(id) && self.model(id).is_some();
         let mut memberships = self.memberships().into_iter();
         memberships.all(|membership| {
-            has_quorum(&membership, is_well) && self.has_successor(&membership, is_well)
+            has_quorum(&membership, is_healthy) && self.has_successor(&membership, is_healthy)
         })
     }
 
-    fn has_successor(&self, members: &Membership, is_well: impl Fn(MemberId) -> bool) -> bool {
+    fn has_successor(&self, members: &Membership, is_healthy: impl Fn(MemberId) -> bool) -> bool {
         let last = self.committed.newest();
-        let healthy = || self.replicas.values().filter(|replica| is_well(replica.id));
-        let mut could_lead = healthy().filter(|replica| members.may_lead(replica.id));
-        could_lead.any(|replica| {
+        let healthy = || {
+            self.replicas
+                .values()
+                .filter(|replica| is_healthy(replica.id))
+        };
+        let mut candidates = healthy().filter(|replica| members.may_lead(replica.id));
+        candidates.any(|replica| {
             replica.durable.log().holds(last)
                 || healthy().any(|other| other.supplies(replica, last))
         })
@@ -52,8 +56,8 @@ impl Checks {
 impl ReplicaModel {
     /// Returns whether this witness has all the entries up to `last` that `other` is missing.
     fn supplies(&self, other: &Self, last: LogId) -> bool {
-        let begins = self.durable.log().base.position;
-        self.is_witness && self.durable.log().holds(last) && other.durable.log().holds(begins)
+        let snapshot = self.durable.log().base.position;
+        self.is_witness && self.durable.log().holds(last) && other.durable.log().holds(snapshot)
     }
 }
 

@@ -75,11 +75,11 @@ impl Changes {
         if let Some(write) = step.write {
             self.written(step, log, write, committed)?;
         }
-        let theirs = step.raft.membership();
-        let ours = log.membership();
-        ensure(theirs == ours, "effective membership", || {
+        let actual = step.raft.membership();
+        let expected = log.membership();
+        ensure(actual == expected, "effective membership", || {
             let id = step.id;
-            format!("{id} uses {theirs:?}, but the last membership in its log is {ours:?}")
+            format!("{id} uses {actual:?}, but the last membership in its log is {expected:?}")
         })
     }
 
@@ -125,24 +125,25 @@ impl Changes {
 
     fn check_base(&self, step: &Step<'_>, base: &SnapshotMeta) -> Result<(), Violation> {
         let index = base.position.index;
-        let theirs = &base.membership;
-        let known = self.committed.range(..=index).next_back();
-        let known = known.map(|(_, membership)| membership);
-        ensure(known == Some(theirs), "snapshot membership", || {
+        let actual = &base.membership;
+        let expected = self.committed.range(..=index).next_back();
+        let expected = expected.map(|(_, membership)| membership);
+        ensure(expected == Some(actual), "snapshot membership", || {
             let id = step.id;
             format!(
-                "the log of {id} starts after {index} with {theirs:?}, but {known:?} was in effect"
+                "the log of {id} starts after {index} with {actual:?}, but {expected:?} was in \
+                 effect"
             )
         })
     }
 }
 
 /// Checks that the voters change only by joint consensus, even if only a data directory changes.
-fn check_voters(position: LogId, before: &Membership, now: &Membership) -> Result<(), Violation> {
-    let is_continued = new_voters(before).eq(old_voters(now));
-    let have_joined = new_voters(now).all(|voter| voter.directory_id != 0);
+fn check_voters(position: LogId, before: &Membership, after: &Membership) -> Result<(), Violation> {
+    let is_continued = new_voters(before).eq(old_voters(after));
+    let have_joined = new_voters(after).all(|voter| voter.directory_id != 0);
     ensure(is_continued && have_joined, "joint consensus", || {
-        format!("{position} changes the voters from {before:?} to {now:?}")
+        format!("{position} changes the voters from {before:?} to {after:?}")
     })
 }
 
@@ -151,8 +152,8 @@ fn check_addresses(position: LogId, membership: &Membership) -> Result<(), Viola
     let members = membership.members.iter();
     let members = members.filter(|member| member.next_role.is_some());
     let addresses: BTreeSet<&String> = members.clone().map(|member| &member.address).collect();
-    let are_apart = addresses.len() == members.count();
-    ensure(are_apart, "addresses", || {
+    let are_distinct = addresses.len() == members.count();
+    ensure(are_distinct, "addresses", || {
         format!("{position} has two members with the same address: {membership:?}")
     })
 }

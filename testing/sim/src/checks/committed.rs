@@ -21,7 +21,7 @@ pub(super) struct Committed {
 
 impl Committed {
     /// Records the end of the founder's log, which counts as committed without any majority.
-    pub(super) fn begin_with(&mut self, last: LogId) {
+    pub(super) fn set_initial(&mut self, last: LogId) {
         self.entries = vec![(last.term, 0); last.index as usize];
         self.initial = last.index;
     }
@@ -59,18 +59,18 @@ impl Committed {
         ensure(self.initial == 0 || base > 0, "leader completeness", || {
             format!("{} is leader without the initial state", step.id)
         })?;
-        for (index, &(term, known_in)) in (1..).zip(&self.entries) {
-            let holds = index < base || raft.term_at(index) == Some(term);
+        for (index, &(term, commit_term)) in (1..).zip(&self.entries) {
+            let has_entry = index < base || raft.term_at(index) == Some(term);
             ensure(
-                holds || known_in >= raft.term(),
+                has_entry || commit_term >= raft.term(),
                 "leader completeness",
                 || {
                     let id = step.id;
-                    let leads = raft.term();
-                    let there = raft.term_at(index);
+                    let leader_term = raft.term();
+                    let actual = raft.term_at(index);
                     format!(
-                        "{id} is leader of term {leads} but lacks {index}@{term}, committed in \
-                         term {known_in} (its term at that index: {there:?})",
+                        "{id} is leader of term {leader_term} but lacks {index}@{term}, committed in \
+                         term {commit_term} (its term at that index: {actual:?})",
                     )
                 },
             )?;
@@ -99,8 +99,8 @@ impl Committed {
         for index in from.max(1)..=raft.committed() {
             let term = raft.term_at(index);
             let known = self.entries.get_mut(index as usize - 1);
-            if let Some((committed, known_in)) = known {
-                *known_in = raft.term().min(*known_in);
+            if let Some((committed, commit_term)) = known {
+                *commit_term = raft.term().min(*commit_term);
                 ensure(term == Some(*committed), "committed", || {
                     format!("{id} has {term:?} at {index}, but {committed} is committed there")
                 })?;

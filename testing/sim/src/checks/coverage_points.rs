@@ -13,7 +13,7 @@ use super::image::LogImage;
 use super::{ReplicaModel, Step};
 
 /// All coverage points counted in this module.
-pub(crate) const SITUATIONS: &[&str] = &[
+pub(crate) const RAFT_POINTS: &[&str] = &[
     "term change during sync",
     "log tail overwritten",
     "entries overwritten during sync",
@@ -76,7 +76,7 @@ impl CoveragePoints {
         self.add(was_leader, "leader lost during joint membership");
     }
 
-    pub(super) fn arrives(&mut self, message: &Message) {
+    pub(super) fn received(&mut self, message: &Message) {
         let term = self
             .seen
             .get(&message.to.replica)
@@ -85,10 +85,10 @@ impl CoveragePoints {
     }
 
     /// Counts the coverage points of a committed membership.
-    pub(super) fn changed(&mut self, before: &Membership, now: &Membership) {
-        self.add(now.is_joint(), "joint membership committed");
+    pub(super) fn changed(&mut self, before: &Membership, after: &Membership) {
+        self.add(after.is_joint(), "joint membership committed");
         for member in &before.members {
-            let Some((new, next)) = member.replacement.zip(now.member(member.id)) else {
+            let Some((new, next)) = member.replacement.zip(after.member(member.id)) else {
                 continue;
             };
             let is_replaced = new.is_promoted && next.directory_id == Some(new.directory_id);
@@ -111,14 +111,14 @@ impl CoveragePoints {
     }
 
     /// Counts the coverage points of a write. Must be called before the write is added to the log.
-    pub(super) fn writes(&mut self, step: &Step<'_>, known: &ReplicaModel) {
-        let (Some(write), log) = (step.write, &known.logical) else {
+    pub(super) fn written(&mut self, step: &Step<'_>, replica: &ReplicaModel) {
+        let (Some(write), log) = (step.write, &replica.logical) else {
             return;
         };
-        let durable = known.durable.log().last();
-        let is_flushing = durable != log.last();
+        let durable = replica.durable.log().last();
+        let is_syncing = durable != log.last();
         let changes_term = write.hard_state.term > log.hard.term;
-        self.add(is_flushing && changes_term, "term change during sync");
+        self.add(is_syncing && changes_term, "term change during sync");
         let base = write.base.as_ref();
         let is_joint = base.is_some_and(|base| base.membership.is_joint());
         self.add(is_joint, "snapshot with a joint membership");
@@ -127,8 +127,8 @@ impl CoveragePoints {
             return;
         };
         self.add(true, "log tail overwritten");
-        let in_flush = log.last().index > durable.index;
-        self.add(in_flush, "entries overwritten during sync");
+        let has_unsynced = log.last().index > durable.index;
+        self.add(has_unsynced, "entries overwritten during sync");
         let is_change = log.changes.range(first..).next().is_some();
         self.add(is_change, "membership entry truncated");
     }
@@ -145,10 +145,10 @@ impl CoveragePoints {
                     self.add(is_rejected, "append rejected");
                 }
                 Body::RequestVoteReply(reply) => {
-                    let is_again = message.term == before.started_in;
+                    let is_restart_term = message.term == before.started_in;
                     let is_vote = reply.granted && reply.kind != VoteKind::PreVote;
                     self.add(
-                        is_vote && is_again,
+                        is_vote && is_restart_term,
                         "vote granted in the same term after restart",
                     );
                 }

@@ -17,10 +17,10 @@ impl Checks {
         committed: LogId,
     ) -> Result<(), Violation> {
         let holds = |id| self.has_stored(id, committed);
-        let is_held = members
+        let is_durable = members
             .iter()
             .any(|membership| has_quorum(membership, holds));
-        ensure(is_held, "durability", || {
+        ensure(is_durable, "durability", || {
             let ids = self.replicas.values().map(|replica| replica.id);
             let holders = Vec::from_iter(ids.filter(|id| holds(*id)));
             format!("{committed} is committed, but durable only on {holders:?}, in {members:?}")

@@ -33,18 +33,22 @@ impl Election {
     pub(super) fn is_new_leader(
         &mut self,
         step: &Step<'_>,
-        known: &ReplicaModel,
+        replica: &ReplicaModel,
     ) -> Result<bool, Violation> {
         if step.raft.state() != State::Leader {
             return self.check_followed(step).map(|()| false);
         }
         let term = step.raft.term();
-        let us = (known.id, known.incarnation);
-        let before = self.leaders.insert(term, us);
+        let current = (replica.id, replica.incarnation);
+        let before = self.leaders.insert(term, current);
         ensure(
-            before.is_none_or(|before| before == us),
+            before.is_none_or(|before| before == current),
             "election safety",
-            || format!("{us:?} and {before:?} (id, incarnation) are both leader of term {term}"),
+            || {
+                format!(
+                    "{current:?} and {before:?} (id, incarnation) are both leader of term {term}"
+                )
+            },
         )?;
         if before.is_none() {
             self.check_votes(step)?;
@@ -58,10 +62,10 @@ impl Election {
             return Ok(());
         };
         let term = step.raft.term();
-        let leads = self.leaders.get(&term).map(|(id, _)| *id);
-        ensure(leads == Some(followed), "valid leader", || {
+        let leader = self.leaders.get(&term).map(|(id, _)| *id);
+        ensure(leader == Some(followed), "valid leader", || {
             let id = step.id;
-            format!("{id} follows {followed:?} in term {term}, whose leader is {leads:?}")
+            format!("{id} follows {followed:?} in term {term}, whose leader is {leader:?}")
         })
     }
 

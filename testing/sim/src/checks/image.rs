@@ -53,7 +53,7 @@ impl LogImage {
     pub(super) fn take(&mut self, write: &Write) {
         self.hard = write.hard_state;
         if let Some(base) = &write.base {
-            self.begin_at(base);
+            self.reset_to(base);
         }
         if let Some(first) = write.entries.first() {
             self.truncate(first.position.index);
@@ -66,7 +66,7 @@ impl LogImage {
         }
     }
 
-    pub(super) fn begin_at(&mut self, base: &SnapshotMeta) {
+    pub(super) fn reset_to(&mut self, base: &SnapshotMeta) {
         let LogId { index, term } = base.position;
         if self.term_at(index) == Some(term) {
             self.terms
@@ -80,8 +80,8 @@ impl LogImage {
     }
 
     fn truncate(&mut self, index: u64) {
-        let kept = index.saturating_sub(self.base.position.index + 1);
-        self.terms.truncate(kept as usize);
+        let expected = index.saturating_sub(self.base.position.index + 1);
+        self.terms.truncate(expected as usize);
         self.changes.split_off(&index);
     }
 
@@ -160,7 +160,7 @@ impl fmt::Display for LogImage {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Durable {
     log: Arc<Mutex<LogImage>>,
-    kept: Arc<Mutex<ExpectedContent>>,
+    expected: Arc<Mutex<ExpectedContent>>,
     /// The identity that the replica has begun to store in order to enter a cluster.
     entered: Arc<Mutex<Option<Identity>>>,
 }
@@ -171,25 +171,25 @@ impl Durable {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn kept(&self) -> MutexGuard<'_, ExpectedContent> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn expected(&self) -> MutexGuard<'_, ExpectedContent> {
+        self.expected.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Compares the log that the replica has opened with the expected one, and adopts it.
     pub(crate) fn opened(&self, restored: &Restored) {
         let mut log = self.log();
-        self.kept().compare(&log, restored);
+        self.expected().compare(&log, restored);
         *log = LogImage::restored(restored);
     }
 
     /// Records the start of an append, any part of which may survive a crash.
     pub(crate) fn appending(&self, writes: &[&Write]) {
-        self.kept().begin(writes);
+        self.expected().begin(writes);
     }
 
     /// Records a successful append, which must be durable.
     pub(crate) fn appended(&self, writes: &[&Write]) {
-        self.kept().end();
+        self.expected().end();
         let mut log = self.log();
         writes.iter().for_each(|write| log.take(write));
     }
@@ -201,18 +201,18 @@ impl Durable {
 
     /// Sets whether the next startup may drop corrupt entries.
     pub(crate) fn allow_compaction(&self, is_allowed: bool) {
-        self.kept().may_compact = is_allowed;
+        self.expected().may_compact = is_allowed;
     }
 
     /// Clears the expected content, because the disk was replaced or modified by the operator.
     pub(crate) fn forget(&self) {
-        *self.kept() = ExpectedContent::default();
+        *self.expected() = ExpectedContent::default();
     }
 
     /// Compares the data that the replica found at startup with the data that it had stored, and
     /// returns the first difference, if any.
     pub(crate) fn take_difference(&self) -> Option<String> {
         let log = self.log();
-        self.kept().take_difference(&log)
+        self.expected().take_difference(&log)
     }
 }

@@ -16,7 +16,7 @@ use crate::report::{Violation, ensure};
 
 /// The time within which a leader without quorum contact must step down. It exceeds the maximum
 /// election timeout plus one heartbeat interval.
-const PATIENCE: u64 = 800 * MILLI;
+const STEP_DOWN_NANOS: u64 = 800 * MILLI;
 /// The lowest supported bandwidth, in bytes per second.
 const BANDWIDTH_MIN: u64 = 16 << 10;
 
@@ -83,14 +83,14 @@ impl Leading {
     pub(super) fn stepped(
         &mut self,
         step: &Step<'_>,
-        known: &ReplicaModel,
+        replica: &ReplicaModel,
     ) -> Result<(), Violation> {
         if step.raft.state() != State::Leader {
             self.leaderships.remove(&step.id);
             return Ok(());
         }
         let term = step.raft.term();
-        let incarnation = known.incarnation;
+        let incarnation = replica.incarnation;
         let leadership = self.leaderships.entry(step.id).or_insert(Leadership {
             term,
             incarnation,
@@ -100,19 +100,19 @@ impl Leading {
             (leadership.term, leadership.incarnation) = (term, incarnation);
             leadership.peers.clear();
         }
-        leadership.know(step.now, step.raft.membership());
+        leadership.update_peers(step.now, step.raft.membership());
         step.sends
             .iter()
             .for_each(|message| leadership.sent(message));
-        leadership.commits_at_once(step)?;
-        leadership.has_contact(step, known)
+        leadership.check_prompt_commit(step)?;
+        leadership.check_contact(step, replica)
     }
 }
 
 impl Leadership {
     /// Updates the member list. A newly added member is treated as if it had just replied to the
     /// leader.
-    fn know(&mut self, now: u64, membership: &Membership) {
+    fn update_peers(&mut self, now: u64, membership: &Membership) {
         if membership.ids().eq(self.peers.iter().map(|peer| peer.id)) {
             return;
         }
@@ -141,7 +141,7 @@ impl Leadership {
         self.peers.iter().find(|peer| peer.id == id)
     }
 
-    fn commits_at_once(&self, step: &Step<'_>) -> Result<(), Violation> {
+    fn check_prompt_commit(&self, step: &Step<'_>) -> Result<(), Violation> {
         let raft = step.raft;
         let last = raft.last().index;
         let has = |id, index| {
@@ -152,35 +152,35 @@ impl Leadership {
                     .is_some_and(|peer| (index..=last).contains(&peer.matched))
             }
         };
-        let is_open =
+        let is_committable =
             |index: u64| index > raft.committed() && raft.term_at(index) == Some(raft.term());
-        let known = self.peers.iter().map(|peer| peer.matched);
-        let late = known
-            .chain([raft.durable()])
-            .find(|&index| is_open(index) && has_quorum(raft.membership(), |id| has(id, index)));
-        ensure(late.is_none(), "prompt commit", || {
+        let matched = self.peers.iter().map(|peer| peer.matched);
+        let overdue = matched.chain([raft.durable()]).find(|&index| {
+            is_committable(index) && has_quorum(raft.membership(), |id| has(id, index))
+        });
+        ensure(overdue.is_none(), "prompt commit", || {
             let id = step.id;
-            format!("{id} has not committed {late:?}, although a quorum acknowledged it")
+            format!("{id} has not committed {overdue:?}, although a quorum acknowledged it")
         })
     }
 
     /// Checks that a quorum has recently replied to the leader. The limit grows with the effective
     /// election timeout, and up to five times with the size of the messages.
-    fn has_contact(&self, step: &Step<'_>, known: &ReplicaModel) -> Result<(), Violation> {
+    fn check_contact(&self, step: &Step<'_>, replica: &ReplicaModel) -> Result<(), Violation> {
         let now = step.now;
         let timing = step.raft.config().timing;
         let increase = step.raft.election_timeout() - timing.election;
-        let limit = PATIENCE + 2 * increase.as_nanos() as u64;
+        let limit = STEP_DOWN_NANOS + 2 * increase.as_nanos() as u64;
         // Entries that are sent after a pause get their transfer time, until the next heartbeat.
         let transfer = self.peers.iter().map(|peer| peer.transfer).max();
         let delay = transfer.unwrap_or(0).min(4 * limit) + timing.heartbeat.as_nanos() as u64;
-        let is_awake = now.saturating_sub(known.awake_since) > 20 * MILLI + delay;
+        let is_awake = now.saturating_sub(replica.awake_since) > 20 * MILLI + delay;
         // The leader's own timeout is that of the nearest quorum, so a distant member has longer.
-        let has_answered = |peer: &Peer| {
+        let has_replied = |peer: &Peer| {
             let limit = limit.max(2 * peer.estimate);
             peer.received_at + limit + peer.transfer.min(4 * limit) >= now
         };
-        let is_in_contact = |id| id == known.id || self.peer(id).is_some_and(has_answered);
+        let is_in_contact = |id| id == replica.id || self.peer(id).is_some_and(has_replied);
         let has_contact = has_quorum(step.raft.membership(), is_in_contact);
         ensure(has_contact || !is_awake, "contact", || {
             let id = step.id;

@@ -78,8 +78,8 @@ impl Matching {
         let before = self.times.get(&before).copied().filter(|_| is_known);
         self.times.extend(new);
         let times = before.into_iter().chain(entries.map(|entry| entry.time));
-        let leads = step.raft.state() == State::Leader;
-        ensure(!leads || times.is_sorted(), "times", || {
+        let is_leader = step.raft.state() == State::Leader;
+        ensure(!is_leader || times.is_sorted(), "times", || {
             let id = step.id;
             let index = write.entries[0].position.index;
             format!("timestamps decrease in the entries of {id} starting at {index}")
@@ -94,18 +94,18 @@ impl Matching {
 }
 
 /// Checks that the core's in-memory terms match the entries that it has written.
-pub(super) fn check_whole(step: &Step<'_>, log: &LogImage) -> Result<(), Violation> {
+pub(super) fn check_terms(step: &Step<'_>, log: &LogImage) -> Result<(), Violation> {
     let raft = step.raft;
     let last = log.last();
     let first = raft.base().index.max(log.base.position.index);
-    let differs = (first..=last.index).find(|&index| log.term_at(index) != raft.term_at(index));
+    let mismatch = (first..=last.index).find(|&index| log.term_at(index) != raft.term_at(index));
     ensure(
-        differs.is_none() && raft.last() == last,
+        mismatch.is_none() && raft.last() == last,
         "log matches disk",
         || {
             let id = step.id;
             format!(
-                "{id}: the in-memory term at {differs:?} differs from the term that was written"
+                "{id}: the in-memory term at {mismatch:?} differs from the term that was written"
             )
         },
     )

@@ -23,7 +23,7 @@ use littleraft_core::{Entry, MemberId, Membership, Raft, ReplicaId, Write};
 use self::changes::Changes;
 use self::committed::Committed;
 use self::coverage_points::CoveragePoints;
-pub(crate) use self::coverage_points::SITUATIONS;
+pub(crate) use self::coverage_points::RAFT_POINTS;
 use self::election::Election;
 pub(crate) use self::image::{Durable, LogImage};
 use self::leading::Leading;
@@ -101,7 +101,7 @@ impl Checks {
     fn model(&self, id: MemberId) -> Option<&ReplicaModel> {
         self.replicas
             .get(&id.replica)
-            .filter(|known| known.id == id)
+            .filter(|replica| replica.id == id)
     }
 
     /// Records that a replica has started from the log on its disk.
@@ -109,16 +109,16 @@ impl Checks {
         let id = raft.config().id;
         let log = durable.log().clone();
         if self.replicas.is_empty() {
-            self.committed.begin_with(log.last());
+            self.committed.set_initial(log.last());
         }
         let mut before = self.replicas.remove(&id.replica);
-        let former = before.take_if(|known| known.id != id);
+        let former = before.take_if(|replica| replica.id != id);
         self.former
-            .extend(former.map(|known| (known.id, known.logical)));
-        let logical = before.as_ref().map_or(&log, |known| &known.logical);
+            .extend(former.map(|replica| (replica.id, replica.logical)));
+        let logical = before.as_ref().map_or(&log, |replica| &replica.logical);
         self.coverage_points.started(id.replica, logical, &log);
         self.changes.restored(&log);
-        let known = ReplicaModel {
+        let replica = ReplicaModel {
             incarnation,
             id,
             process: raft.config().process,
@@ -126,30 +126,30 @@ impl Checks {
             durable: durable.clone(),
             logical: log,
             awake_since: 0,
-            is_lost: before.is_some_and(|known| known.is_lost),
+            is_lost: before.is_some_and(|replica| replica.is_lost),
             is_new: true,
         };
-        self.replicas.insert(id.replica, known);
+        self.replicas.insert(id.replica, replica);
     }
 
     /// Records that a process has resumed after a pause.
     pub(crate) fn resumed(&mut self, id: u64, now: u64) {
-        if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
-            known.awake_since = now;
+        if let Some(replica) = self.replicas.get_mut(&ReplicaId(id)) {
+            replica.awake_since = now;
         }
     }
 
     /// Records that a replica's disk was wiped or corrupted.
     pub(crate) fn lose(&mut self, id: u64) {
-        if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
-            known.is_lost = true;
+        if let Some(replica) = self.replicas.get_mut(&ReplicaId(id)) {
+            replica.is_lost = true;
         }
     }
 
     /// Records that a replica with an intact log has recovered its state.
     pub(crate) fn regain(&mut self, id: u64) {
-        if let Some(known) = self.replicas.get_mut(&ReplicaId(id)) {
-            known.is_lost = false;
+        if let Some(replica) = self.replicas.get_mut(&ReplicaId(id)) {
+            replica.is_lost = false;
         }
     }
 
@@ -182,7 +182,7 @@ impl Checks {
     }
 
     /// Records the delivery of a message.
-    pub(crate) fn arrives(&mut self, now: u64, message: &Message) {
+    pub(crate) fn received(&mut self, now: u64, message: &Message) {
         let is_for_predecessor = self.model(message.to).is_none();
         if is_for_predecessor {
             let is_lost = self.former.contains_key(&message.to);
@@ -191,11 +191,11 @@ impl Checks {
                 .add(is_lost, "message for a lost directory received");
         }
         let sender = self.model(message.from);
-        let is_earlier = sender.is_some_and(|known| known.process != message.process);
+        let is_earlier = sender.is_some_and(|replica| replica.process != message.process);
         self.coverage_points
             .add(is_earlier, "message from an earlier process received");
         self.leading.received(now, message);
-        self.coverage_points.arrives(message);
+        self.coverage_points.received(message);
     }
 
     /// Checks a replica after a step.
@@ -203,7 +203,7 @@ impl Checks {
         if !self.has_disk_faults {
             self.check_dropped(step)?;
         }
-        let known = self
+        let replica = self
             .replicas
             .get_mut(&step.id)
             .expect("replica should be known");
@@ -212,23 +212,23 @@ impl Checks {
         // been committed under either the previous membership or a new membership.
         let mut members = Vec::new();
         if step.raft.committed() > self.committed.last() {
-            members.push(known.logical.membership().clone());
+            members.push(replica.logical.membership().clone());
         }
-        self.coverage_points.writes(step, known);
+        self.coverage_points.written(step, replica);
         if let Some(write) = step.write {
-            persistence::check_vote(step, known.logical.hard, write.hard_state)?;
-            self.matching.written(step, &known.logical, write)?;
-            known.logical.take(write);
+            persistence::check_vote(step, replica.logical.hard, write.hard_state)?;
+            self.matching.written(step, &replica.logical, write)?;
+            replica.logical.take(write);
             members.extend(write.entries.iter().filter_map(Entry::membership));
         }
-        let is_new = std::mem::take(&mut known.is_new);
-        let known = &self.replicas[&step.id];
-        persistence::check(step.sends, &known.durable.log())?;
+        let is_new = std::mem::take(&mut replica.is_new);
+        let replica = &self.replicas[&step.id];
+        persistence::check(step.sends, &replica.durable.log())?;
         self.election.voted(step.sends);
-        if self.election.is_new_leader(step, known)? {
+        if self.election.is_new_leader(step, replica)? {
             self.committed.leader_is_complete(step)?;
         }
-        for position in self.committed.advanced(step, known.incarnation)? {
+        for position in self.committed.advanced(step, replica.incarnation)? {
             if !self.has_disk_faults {
                 self.check_durable(&members, position)?;
             }
@@ -238,24 +238,24 @@ impl Checks {
             self.coverage_points.committed(step, position);
         }
         self.changes
-            .stepped(step, &known.logical, &self.committed)?;
+            .stepped(step, &replica.logical, &self.committed)?;
         if !self.has_disk_faults {
-            self.leading.stepped(step, known)?;
+            self.leading.stepped(step, replica)?;
         }
         self.coverage_points.stepped(step);
         self.steps += 1;
         if is_new || self.steps.is_multiple_of(512) {
-            matching::check_whole(step, &known.logical)?;
+            matching::check_terms(step, &replica.logical)?;
         }
         Ok(())
     }
 
     /// Checks the acknowledgment that is sent immediately after a sync.
-    pub(crate) fn flushed(&self, id: ReplicaId, sends: &[Message]) -> Result<(), Violation> {
-        let Some(known) = self.replicas.get(&id) else {
+    pub(crate) fn synced(&self, id: ReplicaId, sends: &[Message]) -> Result<(), Violation> {
+        let Some(replica) = self.replicas.get(&id) else {
             return Ok(());
         };
-        let disk = known.durable.log();
+        let disk = replica.durable.log();
         // Skip the check if the term on disk has advanced, because entries from the leader of the
         // later term may have overwritten the acknowledged entries in the same sync.
         if sends.iter().all(|reply| reply.term < disk.hard.term) {

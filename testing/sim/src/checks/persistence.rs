@@ -10,12 +10,12 @@ use super::image::LogImage;
 use crate::report::{Violation, ensure};
 
 pub(super) fn check(sends: &[Message], disk: &LogImage) -> Result<(), Violation> {
-    let broken = sends.iter().find(|message| !is_kept(disk, message));
-    ensure(broken.is_none(), "persist before reply", || {
+    let premature = sends.iter().find(|message| !is_persisted(disk, message));
+    ensure(premature.is_none(), "persist before reply", || {
         let hard = disk.hard;
         let last = disk.last();
         format!(
-            "{broken:?} was sent before the state it depends on was durable: the disk had \
+            "{premature:?} was sent before the state it depends on was durable: the disk had \
              only {hard:?} and a log up to {last}"
         )
     })
@@ -25,19 +25,19 @@ pub(super) fn check(sends: &[Message], disk: &LogImage) -> Result<(), Violation>
 pub(super) fn check_vote(
     step: &Step<'_>,
     before: HardState,
-    now: HardState,
+    after: HardState,
 ) -> Result<(), Violation> {
-    let is_first = before.vote.is_none() || now.vote == before.vote;
-    let holds = now.term > before.term || now.term == before.term && is_first;
+    let is_first = before.vote.is_none() || after.vote == before.vote;
+    let holds = after.term > before.term || after.term == before.term && is_first;
     ensure(holds, "one vote per term", || {
         format!(
-            "hard state of {} changed from {before:?} to {now:?}",
+            "hard state of {} changed from {before:?} to {after:?}",
             step.id
         )
     })
 }
 
-fn is_kept(disk: &LogImage, message: &Message) -> bool {
+fn is_persisted(disk: &LogImage, message: &Message) -> bool {
     let vote = disk.hard.vote.filter(|_| disk.hard.term == message.term);
     let has_voted = |candidate| vote == Some(candidate);
     match &message.body {

@@ -26,9 +26,9 @@ pub(super) fn new_voters(membership: &Membership) -> impl Iterator<Item = Member
 /// Returns whether `holds` is true for a majority of the voters. A joint membership requires a
 /// majority of both the old and the new configuration.
 pub(super) fn has_quorum(membership: &Membership, holds: impl Fn(MemberId) -> bool) -> bool {
-    let lead = |id| if holds(id) { 1 } else { -1 };
-    old_voters(membership).map(lead).sum::<i32>() > 0
-        && new_voters(membership).map(lead).sum::<i32>() > 0
+    let score = |id| if holds(id) { 1 } else { -1 };
+    old_voters(membership).map(score).sum::<i32>() > 0
+        && new_voters(membership).map(score).sum::<i32>() > 0
 }
 
 /// Returns whether this data directory is a voter. In a joint membership, being a voter in either

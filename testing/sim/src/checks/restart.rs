@@ -47,7 +47,7 @@ impl ExpectedContent {
     pub(super) fn compare(&mut self, log: &LogImage, restored: &Restored) {
         let found = LogImage::restored(restored);
         if self.is_known && self.difference.is_none() {
-            let differs = !self.may_leave(log, &found);
+            let differs = !self.is_possible_after_crash(log, &found);
             let text = || format!("the disk held {log}, but startup found {found}");
             self.difference = differs
                 .then(text)
@@ -72,7 +72,7 @@ impl ExpectedContent {
     }
 
     /// Returns whether `found` is a possible result of a crash on a disk that held `log`.
-    fn may_leave(&self, log: &LogImage, found: &LogImage) -> bool {
+    fn is_possible_after_crash(&self, log: &LogImage, found: &LogImage) -> bool {
         let mut log = log.clone();
         // On a full disk, the WAL stores a compaction ahead of the other writes, to make room.
         let base = found.base.position;
@@ -80,7 +80,7 @@ impl ExpectedContent {
         let mut unfinished = self.unfinished.iter();
         let is_compacted = |log: &LogImage| {
             let mut compacted = log.clone();
-            compacted.begin_at(&found.base);
+            compacted.reset_to(&found.base);
             may_compact && log.term_at(base.index) == Some(base.term) && compacted == *found
         };
         while log != *found && !is_compacted(&log) {

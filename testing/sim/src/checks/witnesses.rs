@@ -32,7 +32,7 @@ impl Checks {
         };
         let holders = full.filter(holds).count();
         let all = self.replicas.values();
-        let needed = all.map(|replica| enough(replica.durable.log().membership()));
+        let needed = all.map(|replica| required_copies(replica.durable.log().membership()));
         let needed = needed.filter(|count| *count > 0).min().unwrap_or(0);
         ensure(holders >= needed, "witness retention", || {
             let id = step.id;
@@ -47,7 +47,7 @@ impl Checks {
 /// Returns the number of full replicas that must have an entry before a witness may drop it. For a
 /// joint membership, the number is computed separately for the old and the new configuration, and
 /// the smaller result is returned.
-fn enough(membership: &Membership) -> usize {
+fn required_copies(membership: &Membership) -> usize {
     let count = |role: fn(&Member) -> Option<Role>| {
         let members = membership.members.iter();
         let voters = members.filter(|member| role(member) == Some(Role::Voter));

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use littleraft_history::{Call, Held, Operation, check};
+use littleraft_history::{Call, Content, Operation, check};
 
 use crate::report::Violation;
 use crate::state_machine::ledger::Ledger;
@@ -35,7 +35,7 @@ impl History {
         self.commands.insert(tag, (self.now, None));
     }
 
-    pub(crate) fn answered(&mut self, tag: u64) {
+    pub(crate) fn acknowledged(&mut self, tag: u64) {
         if let Some((_, ended)) = self.commands.get_mut(&tag) {
             ended.get_or_insert(self.now);
         }
@@ -54,21 +54,21 @@ impl History {
     /// Checks the whole history. All replicas agree on the order of commands, so the value that
     /// each command overwrote is known.
     pub(crate) fn check(&self, ledger: &Ledger) -> Result<(), Violation> {
-        let mut held = Held(None);
-        let mut indices = Vec::new();
+        let mut value = Content(None);
+        let mut writes = Vec::new();
         let mut history = Vec::new();
         for (index, tag) in ledger.commands() {
             let (called, ended) = self.commands[&tag];
             let call = Call::Put { value: tag };
-            history.push(operation(history.len(), call, called, ended, held));
-            held = Held(Some(tag));
-            indices.push((index, held));
+            history.push(operation(history.len(), call, called, ended, value));
+            value = Content(Some(tag));
+            writes.push((index, value));
         }
         for read in &self.reads {
-            let seen = indices.partition_point(|(index, _)| *index <= read.applied);
+            let seen = writes.partition_point(|(index, _)| *index <= read.applied);
             let found = seen
                 .checked_sub(1)
-                .map_or(Held(None), |last| indices[last].1);
+                .map_or(Content(None), |last| writes[last].1);
             let ended = Some(read.ended);
             history.push(operation(
                 history.len(),
@@ -83,7 +83,13 @@ impl History {
 }
 
 /// Creates an operation. Each operation has its own client.
-fn operation(client: usize, call: Call, called: u64, ended: Option<u64>, found: Held) -> Operation {
+fn operation(
+    client: usize,
+    call: Call,
+    called: u64,
+    ended: Option<u64>,
+    found: Content,
+) -> Operation {
     Operation {
         client: client as u64,
         key: "the last command".into(),

@@ -60,7 +60,7 @@ pub(crate) enum Operation<M: RawStateMachine> {
     },
     Register(Submission, Pending<Session, ProposeError>),
     /// A linearizable read, with its start time and the highest commit index at that time.
-    Newest {
+    Linearizable {
         called: u64,
         committed: u64,
         pending: Pending<u64, ReadError>,
@@ -72,16 +72,16 @@ pub(crate) enum Operation<M: RawStateMachine> {
 
 /// The pending operations of all clients, and the results so far.
 pub(crate) struct Clients<M: RawStateMachine> {
-    pub(crate) open: Vec<Operation<M>>,
+    pub(crate) pending: Vec<Operation<M>>,
     ledger: SharedLedger,
     pub(crate) history: History,
     next_tag: u64,
     /// The highest index of any acknowledged command.
-    answered: u64,
+    max_acknowledged: u64,
     /// The highest index that any replica has committed.
     pub(crate) committed: u64,
     /// Commands that were reported as not applied.
-    never: Vec<u64>,
+    not_applied: Vec<u64>,
     /// The commands without a session, by tag.
     submissions: BTreeMap<u64, Submission>,
     /// Failed requests whose errors have not been checked yet.
@@ -90,7 +90,7 @@ pub(crate) struct Clients<M: RawStateMachine> {
     /// The cluster's session limit.
     pub(crate) max_sessions: usize,
     /// Commands with an unknown outcome, to be retried.
-    again: Vec<SessionRequest>,
+    retry_queue: Vec<SessionRequest>,
     /// The session commands that the client has acknowledged, by tag.
     acknowledged: BTreeMap<u64, SessionRequest>,
     pub(crate) counts: Counts,
@@ -110,7 +110,7 @@ pub(crate) struct Counts {
     pub(crate) unknown: u64,
     /// The number of commands whose outcome is unknown because a snapshot was installed. These
     /// commands are also counted in `unknown`.
-    pub(crate) overtaken: u64,
+    pub(crate) unknown_after_snapshot: u64,
     pub(crate) reads: u64,
     pub(crate) retries: u64,
 }
@@ -118,18 +118,18 @@ pub(crate) struct Counts {
 impl<M: Simulated> Clients<M> {
     pub(crate) fn new(ledger: SharedLedger, max_sessions: usize) -> Self {
         Self {
-            open: Vec::new(),
+            pending: Vec::new(),
             ledger,
             history: History::default(),
             next_tag: 1,
-            answered: 0,
+            max_acknowledged: 0,
             committed: 0,
-            never: Vec::new(),
+            not_applied: Vec::new(),
             submissions: BTreeMap::new(),
             errors: Vec::new(),
             session: None,
             max_sessions,
-            again: Vec::new(),
+            retry_queue: Vec::new(),
             acknowledged: BTreeMap::new(),
             counts: Counts::default(),
             padding: 0,
@@ -147,17 +147,17 @@ impl<M: Simulated> Clients<M> {
     ) {
         let has_sessions = M::RESPONSE_ENCODING.is_some();
         let operation = match random.below(10) {
-            0..=1 if random.chance(500) => return self.read_newest(replica),
+            0..=1 if random.chance(500) => return self.read_linearizable(replica),
             0..=1 if random.chance(300) => {
                 Operation::Query(self.committed, replica.query_leader(QUERY))
             }
             0..=1 => self.read_by_token(replica, random),
             3..=6 if has_sessions => self.request_id(replica, random, submission, workload),
             _ => {
-                let impatient =
+                let with_short_timeout =
                     submission.with_timeout(Duration::from_millis(random.between(1, 500)));
                 let submission = if random.chance(200) {
-                    impatient
+                    with_short_timeout
                 } else {
                     submission
                 };
@@ -167,24 +167,24 @@ impl<M: Simulated> Clients<M> {
                 self.command(replica, random, submission, term, workload)
             }
         };
-        self.open.push(operation);
+        self.pending.push(operation);
     }
 
     /// Sends a linearizable read.
-    pub(crate) fn read_newest(&mut self, replica: &Replica<Probe<M>>) {
+    pub(crate) fn read_linearizable(&mut self, replica: &Replica<Probe<M>>) {
         let pending = replica.read(Probe::visible_index);
         let called = self.history.now;
-        let read = Operation::Newest {
+        let read = Operation::Linearizable {
             called,
             committed: self.committed,
             pending,
         };
-        self.open.push(read);
+        self.pending.push(read);
     }
 
     /// Returns whether a proposal may be pending on this replica.
     pub(crate) fn has_proposals_at(&self, id: u64) -> bool {
-        self.open.iter().any(|operation| match operation {
+        self.pending.iter().any(|operation| match operation {
             Operation::Command { tag, .. } => self.submissions[tag].incarnation.id == id,
             Operation::RequestId { submission, .. } | Operation::Register(submission, _) => {
                 submission.incarnation.id == id
@@ -206,7 +206,7 @@ impl<M: Simulated> Clients<M> {
 
     /// Sends a read that must observe a given index, which may not be committed yet.
     fn read_by_token(&mut self, replica: &Replica<Probe<M>>, random: &mut Random) -> Operation<M> {
-        let index = random.between(self.answered / 2, self.answered + 3);
+        let index = random.between(self.max_acknowledged / 2, self.max_acknowledged + 3);
         Operation::Read(Read::ByToken(
             index,
             replica.read_at_least(index, Probe::visible_index),
@@ -222,7 +222,7 @@ impl<M: Simulated> Clients<M> {
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) {
         let operation = self.command(replica, random, submission, None, workload);
-        self.open.push(operation);
+        self.pending.push(operation);
     }
 
     fn command(
@@ -237,7 +237,7 @@ impl<M: Simulated> Clients<M> {
         let mut options = ProposeOptions::new().timeout(submission.timeout);
         options.term = term;
         let pending = replica.propose_with(padded(tag, &workload(random), self.padding), options);
-        self.submissions.insert(tag, submission.only_in(term));
+        self.submissions.insert(tag, submission.required_term(term));
         Operation::Command { tag, term, pending }
     }
 
@@ -249,8 +249,8 @@ impl<M: Simulated> Clients<M> {
         submission: Submission,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> Operation<M> {
-        let is_over = random.chance(30);
-        let session = self.session.as_mut().filter(|_| !is_over);
+        let abandons_session = random.chance(30);
+        let session = self.session.as_mut().filter(|_| !abandons_session);
         let Some(session) = session else {
             return Operation::Register(submission, replica.register_session());
         };
@@ -259,10 +259,10 @@ impl<M: Simulated> Clients<M> {
             .values()
             .nth_back(random.below(8) as usize);
         let duplicate = recent.filter(|_| random.chance(100));
-        let request = match (self.again.pop(), duplicate) {
-            (Some(again), _) => {
+        let request = match (self.retry_queue.pop(), duplicate) {
+            (Some(retry), _) => {
                 self.counts.retries += 1;
-                again
+                retry
             }
             (None, Some(duplicate)) => duplicate.clone(),
             (None, None) => {
@@ -284,9 +284,9 @@ impl<M: Simulated> Clients<M> {
     /// Checks all completed operations.
     pub(crate) fn poll(&mut self) {
         let mut at = 0;
-        while at < self.open.len() {
-            if self.open[at].is_ready() {
-                let ended = self.open.swap_remove(at);
+        while at < self.pending.len() {
+            if self.pending[at].is_ready() {
+                let ended = self.pending.swap_remove(at);
                 self.ended(ended);
             } else {
                 at += 1;
@@ -307,11 +307,11 @@ impl<M: Simulated> Clients<M> {
                 request,
                 submission,
                 pending,
-            } => self.attempt_ended(request, submission, pending.wait()),
+            } => self.complete_attempt(request, submission, pending.wait()),
             Operation::Register(_, pending) => {
                 self.session = pending.wait().ok().or(self.session.take())
             }
-            Operation::Newest {
+            Operation::Linearizable {
                 called,
                 committed,
                 pending,
@@ -354,7 +354,7 @@ impl<M: Simulated> Clients<M> {
     }
 
     /// Checks the result of one attempt at a session command, and retries it if that is safe.
-    fn attempt_ended(
+    fn complete_attempt(
         &mut self,
         request: SessionRequest,
         submission: Submission,
@@ -370,7 +370,7 @@ impl<M: Simulated> Clients<M> {
                 self.reached.push("late duplicate rejected");
             }
             Err(ProposeError::ResponseDiscarded { .. })
-                if self.ledger.open().may_lack_response(request.tag) =>
+                if self.ledger.lock().may_lack_response(request.tag) =>
             {
                 self.acknowledge(request);
             }
@@ -383,7 +383,7 @@ impl<M: Simulated> Clients<M> {
             }
             Err(error @ (ProposeError::Unknown(_) | ProposeError::Unavailable(_))) => {
                 self.errors.push((submission, error));
-                self.again.push(request);
+                self.retry_queue.push(request);
             }
             Err(error) => {
                 let text = format!(
@@ -404,16 +404,16 @@ impl<M: Simulated> Clients<M> {
 
     fn applied(&mut self, tag: u64, response: &M::Response) {
         self.counts.applied += 1;
-        self.history.answered(tag);
-        let said = format!("{response:?}");
-        let mut ledger = self.ledger.open();
+        self.history.acknowledged(tag);
+        let actual = format!("{response:?}");
+        let mut ledger = self.ledger.lock();
         let problem = match ledger.find(tag) {
             None => Some("a command was acknowledged but never applied".into()),
             Some((at, known)) => {
-                self.answered = self.answered.max(at.index);
-                (known != said).then(|| {
+                self.max_acknowledged = self.max_acknowledged.max(at.index);
+                (known != actual).then(|| {
                     let command = ledger.show(tag);
-                    format!("{command} returned {said}, but applying it produced {known}")
+                    format!("{command} returned {actual}, but applying it produced {known}")
                 })
             }
         };
@@ -423,7 +423,7 @@ impl<M: Simulated> Clients<M> {
     }
 
     fn check_term(&mut self, tag: u64, wanted: Option<u64>) {
-        let mut ledger = self.ledger.open();
+        let mut ledger = self.ledger.lock();
         let Some((at, _)) = ledger.find(tag) else {
             return;
         };
@@ -451,32 +451,35 @@ impl<M: Simulated> Clients<M> {
         let ProposeError::Unknown(cause) = error else {
             self.counts.not_applied += 1;
             self.counts.busy += u64::from(error == Unavailable::Busy.into());
-            return self.never.extend(tags);
+            return self.not_applied.extend(tags);
         };
         self.counts.unknown += 1;
         if cause == UnknownCause::Snapshot {
-            self.counts.overtaken += 1;
+            self.counts.unknown_after_snapshot += 1;
             self.reached.push("unknown outcome caused by a snapshot");
         }
     }
 
     fn violate(&self, invariant: &'static str, text: String) {
-        self.ledger.open().violate(invariant, text);
+        self.ledger.lock().violate(invariant, text);
     }
 
     /// Runs the end-of-run checks: no rejected command was applied, no acknowledged command was
     /// lost, and the history is linearizable.
     pub(crate) fn check(&self, applied: u64) {
-        if applied < self.answered {
-            let answered = self.answered;
+        if applied < self.max_acknowledged {
+            let max_acknowledged = self.max_acknowledged;
             let text = format!(
-                "acknowledged index {answered} was lost: the final applied index is {applied}"
+                "acknowledged index {max_acknowledged} was lost: the final applied index is {applied}"
             );
             self.violate("durability", text);
         }
-        let mut ledger = self.ledger.open();
-        let lied = self.never.iter().find(|tag| ledger.find(**tag).is_some());
-        if let Some(tag) = lied {
+        let mut ledger = self.ledger.lock();
+        let misreported = self
+            .not_applied
+            .iter()
+            .find(|tag| ledger.find(**tag).is_some());
+        if let Some(tag) = misreported {
             let text = format!(
                 "{} was reported as not applied, but it was applied",
                 ledger.show(*tag)
@@ -495,7 +498,7 @@ impl<M: RawStateMachine> Operation<M> {
         match self {
             Self::Command { pending, .. } | Self::RequestId { pending, .. } => pending.is_ready(),
             Self::Register(_, pending) => pending.is_ready(),
-            Self::Newest { pending, .. } => pending.is_ready(),
+            Self::Linearizable { pending, .. } => pending.is_ready(),
             Self::Query(_, pending) => pending.is_ready(),
             Self::Read(read) => read.is_ready(),
         }

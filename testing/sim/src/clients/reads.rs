@@ -23,18 +23,19 @@ impl Read {
     /// Returns the read's coverage label if the read succeeded, `None` if it failed, or a violation
     /// if it observed a state older than its minimum index.
     pub(crate) fn ended(self) -> Result<Option<&'static str>, Violation> {
-        let (invariant, floor, result) = match self {
-            Self::ByToken(floor, pending) => ("reads by token", floor, pending.wait()),
-            Self::Stale(floor, pending) => (
+        let (invariant, min_index, result) = match self {
+            Self::ByToken(min_index, pending) => ("reads by token", min_index, pending.wait()),
+            Self::Stale(min_index, pending) => (
                 "stale reads",
-                floor,
+                min_index,
                 pending.wait().map(|read| read.applied),
             ),
         };
         match result {
-            Ok(applied) if applied < floor => {
-                let what =
-                    format!("a read observed index {applied}, but must observe at least {floor}");
+            Ok(applied) if applied < min_index => {
+                let what = format!(
+                    "a read observed index {applied}, but must observe at least {min_index}"
+                );
                 Err(Violation { invariant, what })
             }
             ended => Ok(ended.is_ok().then_some(invariant)),

@@ -23,7 +23,7 @@ pub(crate) struct Submission {
     /// The replica's term.
     pub(crate) term: u64,
     /// The only term in which the command may be applied.
-    pub(crate) only_in: Option<u64>,
+    pub(crate) required_term: Option<u64>,
     /// Whether the host was slow, and had a backlog. The backlog includes uncommitted entries and
     /// pending proposals, because they would be applied first. Earlier slowness counts, because the
     /// estimate of the apply rate recovers only as further entries are applied.
@@ -37,13 +37,16 @@ impl Submission {
     }
 
     /// Returns this request, optionally restricted to one term.
-    pub(crate) fn only_in(self, only_in: Option<u64>) -> Self {
-        Self { only_in, ..self }
+    pub(crate) fn required_term(self, required_term: Option<u64>) -> Self {
+        Self {
+            required_term,
+            ..self
+        }
     }
 }
 
-/// Checks that each replica's commands were applied in submission order. `submissions` is keyed by tag,
-/// and tags increase over time.
+/// Checks that each replica's commands were applied in submission order. `submissions` is keyed by
+/// tag, and tags increase over time.
 pub(super) fn check_order(submissions: &BTreeMap<u64, Submission>, ledger: &mut Ledger) {
     let mut last = BTreeMap::new();
     for (&tag, submission) in submissions {

@@ -27,8 +27,8 @@ pub(super) fn corrupt_all_members(world: &mut World<'_, impl Simulated>) -> Resu
     }
     run_for(world, 4 * SECOND)?;
     for (id, volume, manifest, contents) in saved {
-        let is_kept = finished_files(&world.hosts[&id].disk) == contents;
-        world.ensure(is_kept, "corruption erases nothing", || {
+        let is_unchanged = finished_files(&world.hosts[&id].disk) == contents;
+        world.ensure(is_unchanged, "corruption erases nothing", || {
             format!("{id} changed its files, although no member is intact")
         })?;
         stop_host(world, id);

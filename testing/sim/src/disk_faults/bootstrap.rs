@@ -18,9 +18,9 @@ use crate::world::World;
 
 /// Returns `false` if the cluster has lost its quorum of disks.
 pub(super) fn disturb_bootstrap(world: &mut World<'_, impl Simulated>) -> Result<bool, Violation> {
-    let calm = world.environment;
+    let original = world.environment;
     let mut faults = Vec::new();
-    world.environment = calm.with_loss();
+    world.environment = original.with_loss();
     world.faults.allowed.0.push(Fault::Loss);
     if world.random.chance(200) {
         restart_founder(world)?;
@@ -29,7 +29,7 @@ pub(super) fn disturb_bootstrap(world: &mut World<'_, impl Simulated>) -> Result
         run_to_any_step(world)?;
         faults.extend(inject_bootstrap_fault(world));
     }
-    world.environment = calm;
+    world.environment = original;
     world.faults.allowed.0.pop();
     if !await_first_commit(world)? {
         check_stuck_bootstrap(world, &faults)?;
@@ -58,8 +58,8 @@ fn run_to_any_step(world: &mut World<'_, impl Simulated>) -> Result<(), Violatio
         1 | 2 => run_until(world, |world| world.running().next().is_some())?,
         _ => run_until(world, |world| world.cluster != 0)?,
     };
-    let most = world.random.pick(&[1, 10, 100]);
-    (0..world.random.below(most)).try_for_each(|_| step(world))
+    let max_steps = world.random.pick(&[1, 10, 100]);
+    (0..world.random.below(max_steps)).try_for_each(|_| step(world))
 }
 
 /// Injects a fault into any initial member, and returns it if it affects the disk.
@@ -110,8 +110,7 @@ fn check_stuck_bootstrap(
         && world.bootstrap.state == InitialState::Empty
         && !faults.contains(&DiskFault::Corruption);
     let mut candidates = candidates.values();
-    let has_quorum =
-        candidates.any(|checks| checks.are_enough_directories(|id| world.is_intact(id)));
+    let has_quorum = candidates.any(|checks| checks.can_make_progress_on(|id| world.is_intact(id)));
     let is_justified = !faults.is_empty() && !has_lost_nothing && !has_quorum;
     world.ensure(is_justified, "liveness", || {
         let reasons = Vec::from_iter(world.hosts.values().map(|host| &host.last_error));

@@ -11,7 +11,7 @@ use super::volume::{return_volumes, stop_host, wipe_host};
 use crate::clock::{MILLI, SECOND};
 use crate::driver::run_for;
 use crate::report::Violation;
-use crate::scenarios::commits::commit_again;
+use crate::scenarios::commits::check_commits;
 use crate::scenarios::settle::check_final_state;
 use crate::settings::setup::Mode;
 use crate::state_machine::Simulated;
@@ -36,7 +36,7 @@ pub(super) fn check_outcome(world: &mut World<'_, impl Simulated>) -> Result<(),
     run_for(world, 3 * SECOND)?;
     if await_repairs(world)? {
         world.reach("all members repaired");
-        commit_again(world, &world.members(), "all members were repaired")?;
+        check_commits(world, &world.members(), "all members were repaired")?;
         check_final_state(world)?;
     } else {
         world.reach("quorum of disks lost");

@@ -83,8 +83,8 @@ pub(super) fn inject_disk_fault(
     fault: DiskFault,
     id: u64,
 ) -> bool {
-    let must_spare = world.disks().layout.keeps_quorum && fault.destroys_data();
-    (!must_spare || world.has_quorum_of_disks(Some(id))) && apply_disk_fault(world, fault, id)
+    let must_keep_quorum = world.disks().layout.keeps_quorum && fault.destroys_data();
+    (!must_keep_quorum || world.has_quorum_of_disks(Some(id))) && apply_disk_fault(world, fault, id)
 }
 
 /// Like [`inject_disk_fault`](inject_disk_fault), even if the cluster needs the member.
@@ -115,7 +115,7 @@ pub(super) fn apply_disk_fault(
         world.log_event(format!("{fault:?} at {id}"));
         world.reach(fault.name());
         world.volume(id).is_known_diverged = false;
-        let after = world.random.between(MILLI, world.environment.down_max);
+        let after = world.random.between(MILLI, world.environment.downtime_max);
         world.enqueue(after, SimEvent::Start(id));
     }
     is_injected
@@ -172,7 +172,7 @@ fn delete(world: &mut World<'_, impl Simulated>, id: u64, directories: &[&str]) 
     if directories.contains(&MACHINE_DIR) {
         volume.has_intact_state = false;
     } else {
-        (volume.directory_id, volume.held, volume.held_aside) = (None, 0, None);
+        (volume.directory_id, volume.stored, volume.stored_aside) = (None, 0, None);
         world.hosts[&id].durable.forget();
         world.bootstrap.wiped.insert(id);
     }
@@ -241,22 +241,22 @@ fn run_other_cluster<'w, M: Simulated>(world: &'w mut World<'_, M>, size: u64) -
         world.application.workload,
     );
     for host in other.hosts.values_mut() {
-        host.setup.stored_every = 1;
+        host.setup.store_interval = 1;
     }
     // The ledger must not record this cluster's commands, so its clients stay idle.
     (other.faults.are_active, other.bootstrap) = (false, Bootstrap::default());
     other.start_all();
     let ran = run_for(&mut other, 2 * SECOND).and_then(|()| {
         // A state that ends before a member's log begins is treated as corrupt, not as foreign.
-        let most = other.random.pick(&[40, 400]);
-        for _ in 0..other.random.between(1, most) {
+        let max_commands = other.random.pick(&[40, 400]);
+        for _ in 0..other.random.between(1, max_commands) {
             other.propose_foreign(other.leader().unwrap_or(1));
             run_for(&mut other, MILLI)?;
         }
         run_for(&mut other, SECOND / 2)
     });
     if let Err(violation) = ran {
-        world.ledger.open().violation = Some(violation);
+        world.ledger.lock().violation = Some(violation);
     }
     other
 }

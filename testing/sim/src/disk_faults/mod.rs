@@ -31,7 +31,7 @@ use crate::state_machine::Simulated;
 use crate::world::World;
 
 /// The coverage points of this mode, other than the faults themselves.
-pub(crate) const REACHED: &[&str] = &[
+pub(crate) const COVERAGE_POINTS: &[&str] = &[
     "cluster grown from one member",
     "cluster recovered and grown again",
     "process killed during the bootstrap",
@@ -91,7 +91,7 @@ pub(crate) fn run(
         return check_outcome(world);
     }
     let end = world.now + fault_nanos;
-    if world.disks().layout.can_spare_sole_member() && world.random.chance(400) {
+    if world.disks().layout.tolerates_losing_founder() && world.random.chance(400) {
         run_duplicate_episode(world)?;
     } else if world.random.chance(200) {
         corrupt_all_members(world)?;
@@ -154,8 +154,8 @@ fn run_episode(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     } else if injected > 1 {
         world.reach("disk faults on several members at once");
     }
-    let quiet = world.random.between(1, 40) * world.election_nanos();
-    run_for(world, quiet)?;
+    let quiet_nanos = world.random.between(1, 40) * world.election_nanos();
+    run_for(world, quiet_nanos)?;
     if let Some(id) = bystander {
         world.end_faults(id);
         world.enqueue(MILLI, SimEvent::Start(id));

@@ -33,7 +33,7 @@ pub(crate) struct RunningTasks<M: RawStateMachine> {
     term: u64,
     found: Option<Pending<Box<dyn LeaderTasks>, ReadError>>,
     tasks: Option<Box<dyn LeaderTasks>>,
-    open: Vec<(u64, Pending<Committed<M::Response>, ProposeError>)>,
+    proposals: Vec<(u64, Pending<Committed<M::Response>, ProposeError>)>,
 }
 
 impl<M: RawStateMachine> RunningTasks<M> {
@@ -43,7 +43,7 @@ impl<M: RawStateMachine> RunningTasks<M> {
             term,
             found,
             tasks: None,
-            open: Vec::new(),
+            proposals: Vec::new(),
         }
     }
 
@@ -63,7 +63,7 @@ impl<M: RawStateMachine> RunningTasks<M> {
         number: u64,
         pending: Pending<Committed<M::Response>, ProposeError>,
     ) {
-        self.open.push((number, pending));
+        self.proposals.push((number, pending));
     }
 
     /// Returns the tasks, once they have started.
@@ -84,9 +84,9 @@ impl<M: RawStateMachine> RunningTasks<M> {
             // The read failed. Retry at the next poll.
             self.term = 0;
         }
-        let all = std::mem::take(&mut self.open).into_iter();
-        let (ended, open): (Vec<_>, Vec<_>) = all.partition(|(_, pending)| pending.is_ready());
-        self.open = open;
+        let all = std::mem::take(&mut self.proposals).into_iter();
+        let (ended, proposals): (Vec<_>, Vec<_>) = all.partition(|(_, pending)| pending.is_ready());
+        self.proposals = proposals;
         for (number, pending) in ended {
             let outcome = pending.wait().map(drop);
             let tasks = self.tasks.iter_mut();

@@ -49,10 +49,10 @@ pub(crate) struct Host<M: Simulated> {
     /// The last incarnation that recovered from being slow.
     pub(crate) was_slow_in: Option<u64>,
     /// Whether messages to it are delayed.
-    pub(crate) is_far: bool,
+    pub(crate) has_delayed_inbound: bool,
     pub(crate) degradation: Option<Degradation>,
     pub(crate) stall: Stall,
-    pub(crate) is_gone: bool,
+    pub(crate) is_decommissioned: bool,
     /// The arrival time of the last message.
     pub(crate) received_at: u64,
     /// The error with which the replica last stopped.
@@ -98,7 +98,7 @@ impl<M: Simulated> Host<M> {
 /// Returns the current readings of a replica's clocks.
 pub(crate) fn time<M: Simulated>(now: u64, host: &Host<M>) -> Now {
     Now {
-        monotonic: host.clock.shows(now),
+        monotonic: host.clock.read(now),
         wall: now + host.wall_offset,
     }
 }

@@ -20,8 +20,9 @@ pub(super) fn corrupt(world: &mut World<'_, impl Simulated>, id: u64) {
         return lose_state(world, id);
     }
     // A repair finds its peers through the member file, which a full disk may have delayed.
-    let lacks_peers = world.hosts[&id].setup.heals && world.recorded_members(id).is_none();
-    if !world.can_be_spared(id) || lacks_peers {
+    let lacks_peers =
+        world.hosts[&id].setup.is_self_healing && world.recorded_members(id).is_none();
+    if !world.can_tolerate_loss(id) || lacks_peers {
         return;
     }
     let host = world.hosts.get_mut(&id).expect("replica should exist");
@@ -30,15 +31,15 @@ pub(super) fn corrupt(world: &mut World<'_, impl Simulated>, id: u64) {
         return;
     }
     let path = world.random.pick(&host.disk.paths());
-    let damage = if path.starts_with(LOG_DIR) {
+    let corruption = if path.starts_with(LOG_DIR) {
         world.random.pick(&Corruption::ALL)
     } else {
         Corruption::Bit
     };
-    if let Some(at) = damage.inject(&host.disk, &path, &mut world.random) {
-        world.reach(damage.name());
+    if let Some(at) = corruption.inject(&host.disk, &path, &mut world.random) {
+        world.reach(corruption.name());
         let file = path.display();
-        world.log_event(format!("{damage:?} at byte {at} of {file} of {id}"));
+        world.log_event(format!("{corruption:?} at byte {at} of {file} of {id}"));
         world.checks.lose(id);
         world.faults.data_loss = Some(DataLoss::Undetected(id, path));
         if world.random.chance(500) {
@@ -61,11 +62,11 @@ fn lose_state(world: &mut World<'_, impl Simulated>, id: u64) {
     let setup = &world.hosts[&id].setup;
     let members = world.members();
     let is_full = members.contains(&id) && !setup.is_witness;
-    let is_spared = is_full && survives(world.checks.members(), id, &members);
-    let is_calm = world.faults.data_loss.is_none() && world.operator.is_quiet(world.now);
+    let is_tolerable = is_full && survives(world.checks.members(), id, &members);
+    let is_quiet = world.faults.data_loss.is_none() && world.operator.is_quiet(world.now);
     // The member finds its peers through the member file, which must be up to date.
     let knows_peers = world.has_current_member_file(id);
-    if !is_spared || !is_calm || !knows_peers || !world.has_other_state(id) {
+    if !is_tolerable || !is_quiet || !knows_peers || !world.has_other_full_copy(id) {
         return;
     }
     world.log_event(format!("{id} loses its state"));
@@ -80,7 +81,7 @@ fn lose_state(world: &mut World<'_, impl Simulated>, id: u64) {
 pub(crate) fn restart_corrupted(world: &mut World<'_, impl Simulated>) {
     if let Some(DataLoss::Undetected(id, _)) = world.faults.data_loss {
         world.host(id).halt();
-        world.hosts[&id].disk.survive_kill();
+        world.hosts[&id].disk.recover_from_kill();
         world.start(id);
     }
 }

@@ -10,13 +10,13 @@ use crate::world::World;
 /// Delivers a forged message to a replica: either a vote request with an arbitrary term, or a
 /// removal notice.
 pub(super) fn forge(world: &mut World<'_, impl Simulated>, id: u64) {
-    let honest = world.queue.iter().find_map(|event| match event {
+    let genuine = world.queue.iter().find_map(|event| match event {
         SimEvent::Arrive(to, message) if (*to, message.to.replica.0) == (id, id) => {
             Some(message.clone())
         }
         _ => None,
     });
-    let Some(mut forged) = honest else {
+    let Some(mut forged) = genuine else {
         return;
     };
     let highest = world
@@ -50,7 +50,7 @@ pub(super) fn forge(world: &mut World<'_, impl Simulated>, id: u64) {
     // Report the forged message to the checks, because it may be the first message that the
     // receiver sees from a new process of the sender.
     if forged.cluster == world.cluster {
-        world.checks.arrives(world.now, &forged);
+        world.checks.received(world.now, &forged);
     }
     world.deliver(id, *forged);
 }

@@ -21,7 +21,7 @@ pub(super) fn schedule_leader_isolation(world: &mut World<'_, impl Simulated>) {
         .hosts
         .get_mut(&id)
         .expect("leader should exist")
-        .is_far = true;
+        .has_delayed_inbound = true;
     let after = world.random.between(5 * MILLI, 50 * MILLI);
     world.enqueue(after, SimEvent::IsolateLeader(id));
 }

@@ -50,7 +50,7 @@ pub(crate) fn next_fault(world: &mut World<'_, impl Simulated>) {
     }
     let after = world
         .random
-        .between(50 * MILLI, world.environment.fault_every);
+        .between(50 * MILLI, world.environment.fault_interval_max);
     world.enqueue(after, SimEvent::Fault);
 }
 
@@ -66,8 +66,8 @@ fn must_wait(world: &World<'_, impl Simulated>, fault: Fault) -> bool {
 pub(crate) fn interrupt(world: &mut World<'_, impl Simulated>, id: u64) {
     let kinds = [Fault::Kill, Fault::Isolated, Fault::Transfer];
     let fault = world.random.pick(&kinds);
-    let runs = world.hosts[&id].running.is_some();
-    if !world.faults.are_active || !runs || !world.faults.allows(fault) {
+    let is_running = world.hosts[&id].running.is_some();
+    if !world.faults.are_active || !is_running || !world.faults.allows(fault) {
         return;
     }
     world.log_event(format!("{fault:?} while {id} receives a snapshot"));
@@ -102,19 +102,19 @@ fn begin_fault(world: &mut World<'_, impl Simulated>, fault: Fault, id: u64) {
             world.end_faults_later(id);
         }
         Fault::HungDisk => {
-            let most = world.random.pick(&[100 * MILLI, SECOND, 20 * SECOND]);
+            let max = world.random.pick(&[100 * MILLI, SECOND, 20 * SECOND]);
             world.stall(id).disk_hangs = true;
-            world.end_faults_within(id, 10 * MILLI, most);
+            world.end_faults_within(id, 10 * MILLI, max);
         }
         Fault::Pause => {
-            let most = world.random.pick(&[200 * MILLI, SECOND, 5 * SECOND]);
+            let max = world.random.pick(&[200 * MILLI, SECOND, 5 * SECOND]);
             world.stall(id).is_paused = true;
-            world.end_faults_within(id, 100 * MILLI, most);
+            world.end_faults_within(id, 100 * MILLI, max);
         }
         Fault::FullDisk => {
             world.hosts[&id]
                 .disk
-                .set_room(Some(world.random.below(20_000)));
+                .set_free_space(Some(world.random.below(20_000)));
             world.end_faults_later(id);
         }
         Fault::FailedDisk => {
@@ -139,7 +139,7 @@ fn begin_fault(world: &mut World<'_, impl Simulated>, fault: Fault, id: u64) {
         Fault::Rot => corrupt(world, id),
         Fault::LostMajority => lose_majority(world),
         Fault::Split => split(world, id),
-        Fault::Bridge => leave_a_bridge(world, id),
+        Fault::Bridge => partition_with_bridge(world, id),
         Fault::WallClock => {
             let offset = world.random.below(2 * HOUR);
             world
@@ -179,7 +179,7 @@ fn split(world: &mut World<'_, impl Simulated>, id: u64) {
 }
 
 /// Cuts all links except those of `id`.
-fn leave_a_bridge(world: &mut World<'_, impl Simulated>, id: u64) {
+fn partition_with_bridge(world: &mut World<'_, impl Simulated>, id: u64) {
     let others: Vec<u64> = world
         .hosts
         .keys()

@@ -20,18 +20,18 @@ pub(super) fn lose_majority(world: &mut World<'_, impl Simulated>) {
     let others = members.iter().copied().filter(|id| *id != survivor);
     let running = world.hosts[&survivor].running.as_ref();
     let voters = running.map_or(0, |replica| replica.membership().voters().count() as u64);
-    let back_max = world.random.below(voters / 2 + 1) as usize;
+    let max_returning = world.random.below(voters / 2 + 1) as usize;
     for (number, id) in others.enumerate() {
         world.crash(id);
-        world.hosts[&id].disk.survive_kill();
-        if number < back_max {
+        world.hosts[&id].disk.recover_from_kill();
+        if number < max_returning {
             world.restart_later(id);
         } else {
             world
                 .hosts
                 .get_mut(&id)
                 .expect("replica should exist")
-                .is_gone = true;
+                .is_decommissioned = true;
         }
     }
     recover_from(world, survivor);
@@ -60,12 +60,12 @@ pub(crate) fn survivor(world: &World<'_, impl Simulated>) -> Option<u64> {
         .members_running()
         .all(|replica| replica.progress().term <= progress.term);
     let has_all = is_newest && progress.durable == progress.last && !world.is_corrupted(leader);
-    (has_all && world.can_be_spared(leader)).then_some(leader)
+    (has_all && world.can_tolerate_loss(leader)).then_some(leader)
 }
 
 /// Recovers the cluster, and retries if a power failure interrupts the recovery.
 fn recover(world: &mut World<'_, impl Simulated>, id: u64) {
-    world.hosts[&id].disk.set_room(None);
+    world.hosts[&id].disk.set_free_space(None);
     world.hosts[&id].disk.fail_reads(None);
     let fails = world.random.chance(500);
     if fails {
@@ -78,7 +78,7 @@ fn recover(world: &mut World<'_, impl Simulated>, id: u64) {
         world.hosts[&id].disk.cut_power(&mut world.random);
         recovered = try_to_recover(world, id);
     }
-    world.hosts[&id].disk.survive_kill();
+    world.hosts[&id].disk.recover_from_kill();
     match recovered {
         Ok(cluster) => {
             world.cluster = cluster;

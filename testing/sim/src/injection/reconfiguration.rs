@@ -113,7 +113,7 @@ pub(super) fn move_to_other_addresses(world: &mut World<'_, impl Simulated>, id:
         && world.operator.changes.is_empty()
         && world.operator.joins.is_empty()
         && agree_on_membership(world, &members);
-    if !is_stable || !members.contains(&id) || world.misplaced().is_some() {
+    if !is_stable || !members.contains(&id) || world.outdated_address().is_some() {
         return;
     }
     let others: Vec<u64> = members

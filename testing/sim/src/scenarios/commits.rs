@@ -9,13 +9,13 @@ use crate::world::World;
 
 /// The time allowed for the other replicas to elect a leader, or for the replica with the last copy
 /// of the data to detect the divergence.
-pub(super) const PATIENCE: u64 = 20 * SECOND;
+pub(super) const TIMEOUT_NANOS: u64 = 20 * SECOND;
 /// The deadline for the other replicas to commit a command.
-const WITHOUT_NANOS: u64 = 10 * SECOND;
+const COMMIT_NANOS: u64 = 10 * SECOND;
 
 /// Waits three seconds for earlier operations, and then checks that a command is committed within
 /// twenty election timeouts. That period starts again whenever a lagging replica makes progress.
-pub(crate) fn commit_again(
+pub(crate) fn check_commits(
     world: &mut World<'_, impl Simulated>,
     healthy: &[u64],
     when: &str,
@@ -33,7 +33,7 @@ pub(crate) fn commit_again(
         }
         if world.now > deadline.min(since + 20 * world.effective_timeout()) {
             // A membership change in progress may have changed the quorum.
-            if !world.checks.are_enough(|id| healthy.contains(&id)) {
+            if !world.checks.can_make_progress(|id| healthy.contains(&id)) {
                 return Ok(());
             }
             let text = format!("{when}, but {healthy:?} cannot commit");
@@ -47,15 +47,15 @@ pub(crate) fn commit_again(
 
 fn shortest_log(world: &World<'_, impl Simulated>, healthy: &[u64]) -> u64 {
     let members = world.checks.members();
-    let belongs = |id: &&u64| {
+    let is_member = |id: &&u64| {
         members
             .member(littleraft::membership::ReplicaId(**id))
             .is_some()
     };
-    let running = healthy.iter().filter(belongs);
+    let running = healthy.iter().filter(is_member);
     let running = running.filter_map(|id| world.hosts[id].running.as_ref());
-    let lasts = running.map(|replica| replica.raft().durable());
-    lasts.min().unwrap_or_default()
+    let durable = running.map(|replica| replica.raft().durable());
+    durable.min().unwrap_or_default()
 }
 
 pub(super) fn commit_without(
@@ -64,13 +64,13 @@ pub(super) fn commit_without(
     others: &[u64],
 ) -> Result<(), Violation> {
     let before = world.clients.counts.applied;
-    let until = world.now + WITHOUT_NANOS;
+    let until = world.now + COMMIT_NANOS;
     while world.clients.counts.applied == before {
         if world.now > until {
             let text = format!("{others:?} cannot commit without {id}");
             world.violate("liveness", text);
         }
-        if world.clients.open.is_empty() {
+        if world.clients.pending.is_empty() {
             let other = world.random.pick(others);
             world.send_request_to(other);
         }
@@ -85,7 +85,7 @@ pub(super) fn commit_through(
     ids: &[u64],
 ) -> Result<bool, Violation> {
     let before = world.clients.counts.applied;
-    let until = world.now + PATIENCE;
+    let until = world.now + TIMEOUT_NANOS;
     while world.clients.counts.applied == before && world.now < until {
         ids.iter().for_each(|id| world.request_command(*id));
         run_for(world, 20 * MILLI)?;
@@ -93,17 +93,17 @@ pub(super) fn commit_through(
     Ok(world.clients.counts.applied > before)
 }
 
-/// Partitions the replicas in `behind` and commits three commands on the leader. Returns the
+/// Partitions the replicas in `lagging` and commits three commands on the leader. Returns the
 /// resulting commit index of `last`, or `None` if the term changed or the commands were not
 /// committed.
-pub(super) fn leave_behind(
+pub(super) fn commit_while_partitioned(
     world: &mut World<'_, impl Simulated>,
-    behind: &[u64],
+    lagging: &[u64],
     leader: u64,
     last: u64,
 ) -> Result<Option<u64>, Violation> {
     let (term, before) = term_and_committed(world, last);
-    for id in behind {
+    for id in lagging {
         world.inject_lasting_fault(*id, Fault::Isolated);
     }
     for _ in 0..3 {

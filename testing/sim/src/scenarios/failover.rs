@@ -15,13 +15,13 @@ use crate::world::World;
 /// afterward.
 const COMMANDS: u64 = 4;
 /// The timeout of each command. Slow disks and split votes may require several elections.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Makes the leader of a settled cluster fail while the other members have pending commands. A
 /// command may have an unknown outcome only if its replica installed a snapshot.
 pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    let can_be_spared = |leader: &u64| world.checks.are_enough(|other| other != *leader);
-    let Some(leader) = world.leader().filter(can_be_spared) else {
+    let can_tolerate_loss = |leader: &u64| world.checks.can_make_progress(|other| other != *leader);
+    let Some(leader) = world.leader().filter(can_tolerate_loss) else {
         return Ok(());
     };
     let mut kinds = vec![Fault::Pause, Fault::Kill, Fault::Isolated];
@@ -37,11 +37,13 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     world.log_event(format!("{kind:?} at the leader {leader}"));
     world.inject_lasting_fault(leader, kind);
     submit_commands(world, &remaining)?;
-    while !world.clients.open.is_empty() {
+    while !world.clients.pending.is_empty() {
         run_for(world, 10 * MILLI)?;
     }
-    let now = world.clients.counts;
-    let lost = 2 * COMMANDS - (now.applied - before.applied) - (now.overtaken - before.overtaken);
+    let after = world.clients.counts;
+    let lost = 2 * COMMANDS
+        - (after.applied - before.applied)
+        - (after.unknown_after_snapshot - before.unknown_after_snapshot);
     if lost > 0 {
         let text = format!("{lost} commands failed because of the failure of leader {leader}");
         world.violate("requests survive failover", text);
@@ -60,7 +62,7 @@ fn submit_commands(
         let id = world.random.pick(remaining);
         let submission = world
             .submission(id)
-            .map(|submission| Submission::with_timeout(submission, PATIENCE));
+            .map(|submission| Submission::with_timeout(submission, TIMEOUT));
         submission
             .into_iter()
             .for_each(|submission| world.submit_command(submission));

@@ -24,32 +24,32 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         .into_iter()
         .filter(|fault| world.faults.allows(*fault));
     let kinds: Vec<Fault> = kinds.collect();
-    let mut spared = world.members();
-    spared.retain(|id| *id != leader && world.checks.are_enough(|other| other != *id));
-    let mut away = None;
-    if !kinds.is_empty() && !spared.is_empty() {
-        let id = world.random.pick(&spared);
+    let mut candidates = world.members();
+    candidates.retain(|id| *id != leader && world.checks.can_make_progress(|other| other != *id));
+    let mut offline = None;
+    if !kinds.is_empty() && !candidates.is_empty() {
+        let id = world.random.pick(&candidates);
         let kind = world.random.pick(&kinds);
         world.log_event(format!("{kind:?} at {id} while {leader} is leader"));
         world.inject_lasting_fault(id, kind);
-        away = Some(id);
+        offline = Some(id);
     }
-    stays(world, leader)?;
-    if let Some(id) = away {
+    check_leader_stays(world, leader)?;
+    if let Some(id) = offline {
         world.end_faults(id);
         world.start(id);
         world.reach("follower returned without disrupting the leader");
     }
-    stays(world, leader)
+    check_leader_stays(world, leader)
 }
 
 /// Checks that this replica remains the leader for several election timeouts.
-fn stays(world: &mut World<'_, impl Simulated>, leader: u64) -> Result<(), Violation> {
+fn check_leader_stays(world: &mut World<'_, impl Simulated>, leader: u64) -> Result<(), Violation> {
     let term = world.leaders.keys().last().copied();
     let timeouts = world.random.between(1, 10);
     run_for(world, timeouts * world.election_nanos())?;
-    let stays = world.leader() == Some(leader) && world.leaders.keys().last().copied() == term;
-    if !stays {
+    let is_stable = world.leader() == Some(leader) && world.leaders.keys().last().copied() == term;
+    if !is_stable {
         let text = format!("replica {leader} lost the leadership of a settled cluster");
         world.violate("leader stability", text);
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::commits::commit_again;
+use super::commits::check_commits;
 use crate::clock::MILLI;
 use crate::events::SimEvent;
 use crate::fault::Fault;
@@ -27,10 +27,10 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     if kinds.is_empty() {
         return Ok(());
     }
-    let broken = generate_broken(world);
+    let faulty = generate_faulty(world);
     world.end_all_faults();
-    world.log_event(format!("except for {broken:?}"));
-    for id in &broken {
+    world.log_event(format!("except for {faulty:?}"));
+    for id in &faulty {
         let kind = world.random.pick(&kinds);
         world.inject_lasting_fault(*id, kind);
     }
@@ -39,27 +39,27 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let healthy: Vec<u64> = world.hosts.keys().copied().collect();
     let healthy: Vec<u64> = healthy
         .into_iter()
-        .filter(|id| !broken.contains(id))
+        .filter(|id| !faulty.contains(id))
         .collect();
     for id in healthy.iter().filter(|_| restarts) {
         world.cut_power(*id);
         world.enqueue(MILLI, SimEvent::Start(*id));
     }
-    commit_again(world, &healthy, "a majority was repaired")
+    check_commits(world, &healthy, "a majority was repaired")
 }
 
 /// Picks the replicas that stay faulty, such that the rest can still make progress.
-fn generate_broken(world: &mut World<'_, impl Simulated>) -> BTreeSet<u64> {
+fn generate_faulty(world: &mut World<'_, impl Simulated>) -> BTreeSet<u64> {
     let mut ids: Vec<u64> = world.hosts.keys().copied().collect();
-    let begin = world.random.below(ids.len() as u64) as usize;
-    ids.rotate_left(begin);
-    let most = world.random.between(0, ids.len() as u64) as usize;
-    let mut broken = BTreeSet::new();
-    for id in ids.into_iter().take(most) {
-        broken.insert(id);
-        if !world.checks.are_enough(|id| !broken.contains(&id)) {
-            broken.remove(&id);
+    let offset = world.random.below(ids.len() as u64) as usize;
+    ids.rotate_left(offset);
+    let max_count = world.random.between(0, ids.len() as u64) as usize;
+    let mut faulty = BTreeSet::new();
+    for id in ids.into_iter().take(max_count) {
+        faulty.insert(id);
+        if !world.checks.can_make_progress(|id| !faulty.contains(&id)) {
+            faulty.remove(&id);
         }
     }
-    broken
+    faulty
 }

@@ -13,16 +13,16 @@ use crate::world::World;
 /// loss of that replica.
 pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     let members = world.members();
-    let mut spared = members.clone();
-    spared.retain(|id| world.can_be_spared(*id));
+    let mut candidates = members.clone();
+    candidates.retain(|id| world.can_tolerate_loss(*id));
     // Target the leader in half of the runs.
     if world.random.chance(500) {
-        spared.retain(|id| world.claims_leadership(*id));
+        candidates.retain(|id| world.claims_leadership(*id));
     }
-    if !world.faults.allows(Fault::HungDisk) || spared.is_empty() {
+    if !world.faults.allows(Fault::HungDisk) || candidates.is_empty() {
         return Ok(());
     }
-    let id = world.random.pick(&spared);
+    let id = world.random.pick(&candidates);
     world.log_event(format!("the disk of {id} hangs indefinitely"));
     world.stall(id).disk_hangs = true;
     // A leader may detect the hung disk before any command arrives.

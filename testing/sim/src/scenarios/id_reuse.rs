@@ -3,7 +3,7 @@
 
 use littleraft::membership::ReplicaId;
 
-use super::commits::{commit_again, commit_through};
+use super::commits::{check_commits, commit_through};
 use super::settle::unsettled;
 use crate::clock::{MILLI, SECOND};
 use crate::driver::run_for;
@@ -14,22 +14,23 @@ use crate::world::World;
 
 /// ```text
 ///   lost     is wiped, and returns under its old id; only it has the newest entry
-///   away     still expects the old data directory of `lost`
-///   behind   lacks the newest entry
+///   offline  still expects the old data directory of `lost`
+///   lagging  lacks the newest entry
 ///   the other two are killed
 /// ```
 pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     let members = world.members();
     let are_all_full = members.iter().all(|id| world.may_lead(*id));
     let is_allowed = world.faults.allows(Fault::Wipe) && !world.may_lose_contact();
-    let Ok([lost, away, behind, killed @ ..]) = <[u64; 5]>::try_from(world.shuffle(members)) else {
+    let Ok([lost, offline, lagging, killed @ ..]) = <[u64; 5]>::try_from(world.shuffle(members))
+    else {
         return Ok(());
     };
-    if !is_allowed || !are_all_full || !world.can_be_spared(lost) {
+    if !is_allowed || !are_all_full || !world.can_tolerate_loss(lost) {
         return Ok(());
     }
-    world.log_event(format!("{lost} is wiped while {away} is offline"));
-    world.inject_lasting_fault(away, Fault::Isolated);
+    world.log_event(format!("{lost} is wiped while {offline} is offline"));
+    world.inject_lasting_fault(offline, Fault::Isolated);
     world.wipe(lost);
     let until = world.now + 60 * SECOND;
     while world.faults.data_loss.is_some() && world.now < until {
@@ -41,15 +42,15 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     run_for(world, 3 * SECOND)?;
     // The operator may have used a different ID for the replacement.
     if world.checks.members().is_voter(ReplicaId(lost)) {
-        world.inject_lasting_fault(behind, Fault::Isolated);
+        world.inject_lasting_fault(lagging, Fault::Isolated);
         commit_through(world, &[lost])?;
         killed
             .iter()
             .for_each(|id| world.inject_lasting_fault(*id, Fault::Kill));
         world.network.cut.clear();
-        commit_again(
+        check_commits(
             world,
-            &[lost, away, behind],
+            &[lost, offline, lagging],
             "one replica was offline while another got a new data directory",
         )?;
         world.reach("quorum with a member replaced while a peer was offline");

@@ -17,7 +17,7 @@ use crate::world::World;
 
 /// The old leader's timeouts during the scenario. With the normal timeouts, the old leader would
 /// almost always step down before a new leader is elected.
-const PATIENT: Timing = Timing {
+const SLOW_TIMING: Timing = Timing {
     heartbeat: Duration::from_millis(50),
     election: Duration::from_millis(600),
 };
@@ -71,7 +71,7 @@ fn is_promoting(world: &World<'_, impl Simulated>, leader: u64, new: u64) -> boo
 }
 
 fn read_once_replaced(world: &mut World<'_, impl Simulated>, leader: u64) -> Result<(), Violation> {
-    world.set_own_timing(leader, PATIENT);
+    world.set_own_timing(leader, SLOW_TIMING);
     run_until(world, |world| {
         world.is_replaced(leader) || !world.claims_leadership(leader)
     })?;

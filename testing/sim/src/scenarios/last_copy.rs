@@ -7,7 +7,7 @@
 use littleraft::membership::ReplicaId;
 use littleraft_testing::internal::disk::SimDisk;
 
-use super::commits::{PATIENCE, commit_through, leave_behind};
+use super::commits::{TIMEOUT_NANOS, commit_through, commit_while_partitioned};
 use super::restored_member;
 use crate::checks::LogImage;
 use crate::clock::{MILLI, SECOND};
@@ -19,7 +19,7 @@ use crate::state_machine::Simulated;
 use crate::world::World;
 
 /// The time for which wiped members are observed.
-const LATE: u64 = 5 * SECOND;
+const OBSERVED_NANOS: u64 = 5 * SECOND;
 
 /// In some runs, makes so many replicas lose data that only one complete copy remains.
 pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
@@ -30,7 +30,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let kinds: Vec<Fault> = kinds.collect();
     let mut voters = world.members();
     let all_are_full = voters.iter().all(|id| !world.hosts[id].setup.is_witness);
-    voters.retain(|id| world.can_be_spared(*id) && votes(world, *id));
+    voters.retain(|id| world.can_tolerate_loss(*id) && votes(world, *id));
     if kinds.is_empty() || voters.len() < 3 || !all_are_full {
         return Ok(());
     }
@@ -44,7 +44,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
                 .map_or(Ok(()), |all| restored_member::run(world, all))
         }
         Fault::OlderCopy => restore_older_copies(world, voters),
-        _ => empty_majority(world, voters),
+        _ => wipe_majority(world, voters),
     }
 }
 
@@ -67,13 +67,13 @@ fn restore_older_copies(
     };
     let mut others = world.shuffle(voters);
     others.retain(|id| *id != leader);
-    let behind = others.split_off(others.len().div_ceil(2));
+    let lagging = others.split_off(others.len().div_ceil(2));
     let mut restored = world.shuffle([others, vec![leader]].concat());
     let last = restored.pop().expect("list should contain the leader");
 
     let disks = restored.iter().map(|id| world.hosts[id].disk.copy());
     let copies: Vec<SimDisk> = disks.collect();
-    if leave_behind(world, &behind, leader, last)?.is_none() {
+    if commit_while_partitioned(world, &lagging, leader, last)?.is_none() {
         return Ok(());
     }
 
@@ -84,13 +84,13 @@ fn restore_older_copies(
     for (id, copy) in restored.iter().zip(copies) {
         world.replace_disk(*id, copy);
     }
-    let others = [restored, behind].concat();
+    let others = [restored, lagging].concat();
     others.iter().for_each(|id| world.start(*id));
     if !commit_through(world, &others)? {
         return Ok(());
     }
     world.start(last);
-    let until = world.now + PATIENCE;
+    let until = world.now + TIMEOUT_NANOS;
     while world.hosts[&last].process.is_some() && world.now < until {
         run_for(world, 20 * MILLI)?;
     }
@@ -99,15 +99,12 @@ fn restore_older_copies(
     world.start(last);
     check_cause(world, last)?;
     world.reach(Fault::OlderCopy.name());
-    check_kept(world, last, &original)
+    check_preserved(world, last, &original)
 }
 
 /// Checks that wiped initial members do not bootstrap the cluster again while another initial
 /// member has not been wiped, even if that member is down.
-fn empty_majority(
-    world: &mut World<'_, impl Simulated>,
-    voters: Vec<u64>,
-) -> Result<(), Violation> {
+fn wipe_majority(world: &mut World<'_, impl Simulated>, voters: Vec<u64>) -> Result<(), Violation> {
     let majority = voters.len() / 2 + 1;
     let mut wiped = world.shuffle(voters);
     let last = wiped.pop().expect("there should be at least three voters");
@@ -129,10 +126,10 @@ fn empty_majority(
         .filter(|id| *id != last)
         .collect();
     others.into_iter().for_each(|id| world.start(id));
-    let late = world.random.pick(&[0, SECOND, LATE]);
-    run_for(world, late)?;
+    let delay = world.random.pick(&[0, SECOND, OBSERVED_NANOS]);
+    run_for(world, delay)?;
     world.start(last);
-    let until = world.now + LATE;
+    let until = world.now + OBSERVED_NANOS;
     while world.now < until {
         run_for(world, 20 * MILLI)?;
         let initial_member = wiped.iter().find(|id| world.claims_leadership(**id));
@@ -141,16 +138,16 @@ fn empty_majority(
         })?;
     }
     world.reach(Fault::WipedMajority.name());
-    check_kept(world, last, &original)
+    check_preserved(world, last, &original)
 }
 
 /// Stops all replicas and disables the usual checks. Returns the log of replica `last`, which
 /// that replica must preserve.
 fn begin_last_copy(world: &mut World<'_, impl Simulated>, last: u64) -> LogImage {
-    world.ledger.open().is_closed = true;
+    world.ledger.lock().is_closed = true;
     for id in world.hosts.keys().copied().collect::<Vec<_>>() {
         world.crash(id);
-        world.hosts[&id].disk.survive_kill();
+        world.hosts[&id].disk.recover_from_kill();
     }
     world.network.cut.clear();
     world
@@ -168,16 +165,16 @@ fn check_cause(world: &World<'_, impl Simulated>, last: u64) -> Result<(), Viola
         host.running.is_none() && names_cause,
         "last copy stops",
         || {
-            let words = &host.last_error;
+            let error = &host.last_error;
             format!(
                 "the other replicas lost entries that {last} has, but the last error of \
-                 {last} is {words:?}"
+                 {last} is {error:?}"
             )
         },
     )
 }
 
-fn check_kept(
+fn check_preserved(
     world: &World<'_, impl Simulated>,
     last: u64,
     original: &LogImage,

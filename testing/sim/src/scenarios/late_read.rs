@@ -14,8 +14,8 @@ use crate::world::World;
 /// Runs the scenario on a settled cluster. Random faults almost never produce this sequence.
 pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     let is_allowed = world.faults.allows(Fault::LateRead) && !world.may_lose_contact();
-    let can_be_spared = |leader: &u64| world.checks.are_enough(|other| other != *leader);
-    let Some(leader) = world.leader().filter(can_be_spared) else {
+    let can_tolerate_loss = |leader: &u64| world.checks.can_make_progress(|other| other != *leader);
+    let Some(leader) = world.leader().filter(can_tolerate_loss) else {
         return Ok(());
     };
     if !is_allowed || !world.environment.has_no_cache() {
@@ -58,9 +58,9 @@ fn read_uncommitted(
     world.delay_reads(leader, true);
     // The other replicas cannot reach each other, so only this replica can be elected.
     world.network.reconnect(leader);
-    let leads = run_until(world, |world| world.claims_leadership(leader))?;
+    let is_leader = run_until(world, |world| world.claims_leadership(leader))?;
     run_for(world, world.election_nanos() / 2)?;
-    Ok(leads)
+    Ok(is_leader)
 }
 
 /// Waits for a successor to be elected and to overwrite the old leader's uncommitted entries.
@@ -78,13 +78,13 @@ fn replace_entries(
     let Some(successor) = successor(world) else {
         return Ok(None);
     };
-    let can_be_spared =
-        |id: &&u64| **id != successor && world.checks.are_enough(|other| other != **id);
-    let Some(&behind) = others.iter().find(can_be_spared) else {
+    let can_tolerate_loss =
+        |id: &&u64| **id != successor && world.checks.can_make_progress(|other| other != **id);
+    let Some(&lagging) = others.iter().find(can_tolerate_loss) else {
         return Ok(None);
     };
     world.network.cut.clear();
-    world.inject_lasting_fault(behind, Fault::Isolated);
+    world.inject_lasting_fault(lagging, Fault::Isolated);
     world.drop_partitioned_messages();
     Ok(commit_through(world, &[leader])?.then_some(successor))
 }

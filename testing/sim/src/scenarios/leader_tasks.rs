@@ -7,14 +7,14 @@ use crate::state_machine::Simulated;
 use crate::world::World;
 
 /// The time that a fault-free cluster has to complete its tasks.
-const REST: u64 = 15 * SECOND;
+const COMPLETION_NANOS: u64 = 15 * SECOND;
 
 /// Runs the cluster without faults, and then checks that no tasks remain.
 pub(super) fn finish_leader_tasks(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     if world.application.leader_tasks.is_none() {
         return Ok(());
     }
-    run_for(world, REST)?;
+    run_for(world, COMPLETION_NANOS)?;
     let leader = world.leader().and_then(|id| world.hosts.get_mut(&id));
     let leader = leader.filter(|host| !host.setup.is_witness);
     let leader = leader.and_then(|host| host.running.as_mut());

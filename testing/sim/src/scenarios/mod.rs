@@ -9,7 +9,7 @@ mod healthy_leader;
 mod healthy_majority;
 mod hung_disk;
 mod id_reuse;
-mod join_beside_fault;
+mod join_during_fault;
 mod joint_read;
 mod last_copy;
 mod late_read;
@@ -24,7 +24,7 @@ mod slow_network;
 mod unreadable;
 mod voter_change;
 
-use self::commits::commit_again;
+use self::commits::check_commits;
 use self::settle::{check_final_state, settle};
 use crate::actors::leader_tasks::run_leader_tasks;
 use crate::clock::MILLI;
@@ -47,7 +47,7 @@ pub(crate) fn run(
     world.check()?;
     // Each of these scenarios leaves the cluster unfit for another one.
     match world.random.below(10) {
-        0 => join_beside_fault::run(world),
+        0 => join_during_fault::run(world),
         1 => voter_change::run(world),
         2 | 3 => slow_network::run(world),
         4 => slow_leader::run(world),
@@ -72,9 +72,9 @@ fn run_fault_phase(
     world.start_all();
     world.enqueue(50 * MILLI, SimEvent::Fault);
     run_leader_tasks(world);
-    world.ledger.open().apply_errors = world.environment.apply_errors;
+    world.ledger.lock().apply_errors = world.environment.apply_errors;
     run_for(world, fault_nanos)?;
-    world.ledger.open().apply_errors = 0;
+    world.ledger.lock().apply_errors = 0;
     world.faults.are_active = false;
     world.slow_links = None;
     Ok(())
@@ -86,7 +86,7 @@ fn check_recovery(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     world.end_all_faults();
     settle(world)?;
     let members = world.members();
-    commit_again(world, &members, "all faults were repaired")?;
+    check_commits(world, &members, "all faults were repaired")?;
     settle(world)?;
     slow_network::wait_for_short_timeouts(world)?;
     settle(world)?;

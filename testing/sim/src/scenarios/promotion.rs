@@ -3,7 +3,7 @@
 
 use littleraft::config::Config;
 
-use super::commits::commit_again;
+use super::commits::check_commits;
 use super::settle::settle;
 use crate::driver::run_for;
 use crate::fault::Fault;
@@ -52,7 +52,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         run_for(world, election / 20)?;
     }
     world.reach(coverage_point);
-    commit_again(world, &[contact], "a distant member was promoted")
+    check_commits(world, &[contact], "a distant member was promoted")
 }
 
 /// Restarts all members, because the low limits of most runs would not let a distant follower
@@ -72,7 +72,7 @@ fn restart_with_high_limits(world: &mut World<'_, impl Simulated>) -> Result<(),
 /// Returns whether this is a voter that can lose its volume, and then find its peers again.
 fn is_replaceable(world: &World<'_, impl Simulated>, id: u64) -> bool {
     let has_peers = world.has_current_member_file(id);
-    has_vote(world, id) && world.can_be_spared(id) && has_peers
+    has_vote(world, id) && world.can_tolerate_loss(id) && has_peers
 }
 
 /// Returns whether the promotion of the host's current data directory is complete.

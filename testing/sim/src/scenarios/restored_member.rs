@@ -4,7 +4,7 @@
 
 use littleraft::membership::ReplicaId;
 
-use super::commits::leave_behind;
+use super::commits::commit_while_partitioned;
 use crate::clock::{MILLI, SECOND};
 use crate::driver::{run_for, run_until};
 use crate::events::SimEvent;
@@ -27,14 +27,14 @@ pub(super) fn run(
     [first, second, third]: [u64; 3],
 ) -> Result<(), Violation> {
     let copy = world.hosts[&third].disk.copy();
-    let Some(committed) = leave_behind(world, &[second], first, first)? else {
+    let Some(committed) = commit_while_partitioned(world, &[second], first, first)? else {
         return Ok(());
     };
     world.log_event(format!(
         "{third} is restored from an outdated backup, and {second} is partitioned"
     ));
     // Restoring a backup violates the assumptions of the usual checks.
-    world.ledger.open().is_closed = true;
+    world.ledger.lock().is_closed = true;
     world.inject_lasting_fault(third, Fault::Kill);
     world.replace_disk(third, copy);
     world.start(third);
@@ -49,22 +49,22 @@ pub(super) fn run(
         let leader = third.and_then(|replica| replica.progress().leader);
         leader == Some(ReplicaId(first)) && world.claims_leadership(first)
     };
-    let is_led = run_until(world, is_in_contact)?;
+    let has_leader = run_until(world, is_in_contact)?;
     drop_messages_from(world, first);
     let running = world.hosts[&third].running.as_ref();
     let has_all = running.is_none_or(|replica| replica.progress().last >= committed);
-    if !is_led || has_all {
+    if !has_leader || has_all {
         return Ok(());
     }
     world.end_faults(second);
     let until = world.now + 5 * SECOND;
     while world.now < until {
         run_for(world, 20 * MILLI)?;
-        let leads = [second, third]
+        let elected = [second, third]
             .into_iter()
             .find(|id| world.claims_leadership(*id));
-        world.ensure(leads.is_none(), "data loss tracking", || {
-            format!("{leads:?} became leader, but only {first} has all committed entries")
+        world.ensure(elected.is_none(), "data loss tracking", || {
+            format!("{elected:?} became leader, but only {first} has all committed entries")
         })?;
     }
     world.reach("data loss remembered under the next leader");
@@ -75,6 +75,6 @@ pub(super) fn run(
 /// the missing entries to the restored member.
 fn drop_messages_from(world: &mut World<'_, impl Simulated>, id: u64) {
     world.inject_lasting_fault(id, Fault::Kill);
-    let is_its = |event: &SimEvent| matches!(event, SimEvent::Arrive(_, message) if message.from.replica.0 == id);
-    world.queue.cancel(is_its);
+    let is_from_replica = |event: &SimEvent| matches!(event, SimEvent::Arrive(_, message) if message.from.replica.0 == id);
+    world.queue.cancel(is_from_replica);
 }

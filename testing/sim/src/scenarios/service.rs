@@ -42,10 +42,10 @@ pub(super) fn serve_all(world: &mut World<'_, impl Simulated>) -> Result<(), Vio
     // uncommitted bytes. `check_errors` verifies that the limit is actually low in this run.
     let busy = (now.busy - before.busy).min(COMMANDS / 4);
     if applied + busy < COMMANDS {
-        let refused = now.not_applied - before.not_applied;
+        let rejected = now.not_applied - before.not_applied;
         let unknown = now.unknown - before.unknown;
         let text = format!(
-            "a fault-free cluster applied {applied} of {COMMANDS} commands ({refused} \
+            "a fault-free cluster applied {applied} of {COMMANDS} commands ({rejected} \
              rejected, {unknown} unknown)"
         );
         world.violate("service", text);
@@ -63,7 +63,7 @@ pub(super) fn check_timer(world: &mut World<'_, impl Simulated>) -> Result<(), V
     let machine = world.member(leader).machine();
     let deadline = machine.and_then(|machine| machine.lock().next_deadline());
     // `on_timer` may leave the deadline in the past, in which case it is called repeatedly.
-    let has_fired = world.now < world.ledger.open().timer_fired_at + SECOND;
+    let has_fired = world.now < world.ledger.lock().timer_fired_at + SECOND;
     let is_on_time = has_fired || deadline.is_none_or(|deadline| deadline >= limit);
     world.ensure(is_on_time, "timers", || {
         "a timer is more than a second overdue in a fault-free cluster".into()
@@ -92,10 +92,10 @@ pub(super) fn check_clock_jumps(world: &mut World<'_, impl Simulated>) -> Result
         world.request_command(id);
     }
     run_for(world, SECOND)?;
-    let passed = world.now - started_at;
-    let gone = world.checks.newest_time().saturating_sub(earlier);
-    if gone > passed * 5 / 4 + SECOND {
-        let seconds = gone / SECOND;
+    let elapsed = world.now - started_at;
+    let advanced = world.checks.newest_time().saturating_sub(earlier);
+    if advanced > elapsed * 5 / 4 + SECOND {
+        let seconds = advanced / SECOND;
         let text = format!("entry timestamps advanced by {seconds} s after the wall clocks jumped");
         world.violate("times", text);
     }

@@ -45,8 +45,8 @@ pub(super) fn unsettled(world: &World<'_, impl Simulated>) -> String {
         let error = &world.hosts[&id].last_error;
         return format!("replica {id} has not been repaired: {error}");
     }
-    if !world.clients.open.is_empty() || !world.operator.changes.is_empty() {
-        let operations = world.clients.open.len();
+    if !world.clients.pending.is_empty() || !world.operator.changes.is_empty() {
+        let operations = world.clients.pending.len();
         let changes = world.operator.changes.len();
         return format!(
             "{operations} operations and {changes} membership changes are still pending"
@@ -55,7 +55,7 @@ pub(super) fn unsettled(world: &World<'_, impl Simulated>) -> String {
     if !world.operator.joins.is_empty() {
         return "a new replica is still waiting to join".into();
     }
-    if let Some(id) = world.misplaced() {
+    if let Some(id) = world.outdated_address() {
         return format!("the address of replica {id} has not been updated");
     }
     if !world.operator.transfers.is_empty() {
@@ -89,10 +89,10 @@ pub(super) fn unsettled(world: &World<'_, impl Simulated>) -> String {
     }
     let last = leader.last;
     let term = leader.term;
-    let lags = all
+    let lagging = all
         .iter()
         .find(|(progress, applied)| *applied != last || progress.term != term);
-    match lags {
+    match lagging {
         Some((progress, applied)) => {
             format!("a replica has applied only {applied} of {last} entries: {progress:?}")
         }
@@ -119,7 +119,7 @@ pub(super) fn leader_of_full_voters(
         world,
         (world.operator.last_change + QUIET_NANOS).saturating_sub(world.now),
     )?;
-    let is_spare = |id: &u64| world.can_be_spared(*id) && world.may_lead(*id);
+    let is_expendable = |id: &u64| world.can_tolerate_loss(*id) && world.may_lead(*id);
     // The leader has no contact yet with a replica that has just restarted.
     let reaches_all = |id: &u64| {
         let followers = world.hosts[id]
@@ -128,8 +128,8 @@ pub(super) fn leader_of_full_voters(
             .flat_map(|running| running.raft().followers());
         followers.count() + 1 == world.members().len()
     };
-    let leader = world.leader().filter(is_spare).filter(reaches_all);
-    Ok(leader.filter(|_| world.members().iter().all(is_spare)))
+    let leader = world.leader().filter(is_expendable).filter(reaches_all);
+    Ok(leader.filter(|_| world.members().iter().all(is_expendable)))
 }
 
 /// Waits for all remaining work, and checks the clients' history and the members' states.

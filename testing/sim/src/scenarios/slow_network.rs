@@ -116,7 +116,7 @@ fn commit_in_time(
         let id = world.random.pick(members);
         if let Some(submission) = world
             .submission(id)
-            .filter(|_| world.clients.open.is_empty())
+            .filter(|_| world.clients.pending.is_empty())
         {
             world.submit_command(submission.with_timeout(Duration::from_nanos(limit)));
         }

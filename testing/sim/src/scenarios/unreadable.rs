@@ -24,7 +24,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         return Ok(());
     };
     let members = world.checks.members().clone();
-    if !world.can_be_spared(id) || !world.has_current_member_file(id) {
+    if !world.can_tolerate_loss(id) || !world.has_current_member_file(id) {
         return Ok(());
     }
     let others = members.voters().filter(|voter| *voter != ReplicaId(id));

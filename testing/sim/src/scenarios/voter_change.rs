@@ -52,7 +52,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     }
     // If compaction has let the member store new entries, filling up again is a further fault.
     if kind == Fault::FullDisk && world.hosts[&failed].durable.log().last() > last {
-        world.hosts[&failed].disk.set_room(None);
+        world.hosts[&failed].disk.set_free_space(None);
     }
     members.retain(|id| ![failed, removed].contains(id));
     commit_without(world, failed, &members)
@@ -65,13 +65,13 @@ fn fill_disk(
     id: u64,
     leader: u64,
 ) -> Result<bool, Violation> {
-    world.hosts[&id].disk.set_room(Some(0));
+    world.hosts[&id].disk.set_free_space(Some(0));
     let blocked_writes =
         |world: &World<'_, _>| world.reached.get("write blocked by a full disk").copied();
     let before = blocked_writes(world);
     for _ in 0..300 {
         world.request_command(leader);
-        run_until(world, |world| world.clients.open.is_empty())?;
+        run_until(world, |world| world.clients.pending.is_empty())?;
         if blocked_writes(world) != before {
             return Ok(true);
         }

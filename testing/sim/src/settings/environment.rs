@@ -20,12 +20,12 @@ pub(crate) struct Environment {
     pub(crate) delay_max: u64,
     pub(crate) late_max: u64,
     /// The maximum disk write latency.
-    pub(crate) flush_max: u64,
+    pub(crate) sync_max: u64,
     /// The maximum log read latency.
     pub(crate) read_max: u64,
     /// The maximum time before a crashed replica restarts.
-    pub(crate) down_max: u64,
-    pub(crate) fault_every: u64,
+    pub(crate) downtime_max: u64,
+    pub(crate) fault_interval_max: u64,
     /// The rate of transient errors in the fault phase, per thousand applied commands.
     pub(crate) apply_errors: u64,
     max_message_bytes: usize,
@@ -39,18 +39,18 @@ pub(crate) struct Environment {
 impl Environment {
     pub(crate) fn generate(random: &mut Random) -> Self {
         let is_symmetric = random.chance(50);
-        let rough = u64::from(!is_symmetric);
+        let fault_factor = u64::from(!is_symmetric);
         Self {
             is_symmetric,
-            loss: random.pick(&[0, 20, 100]) * rough,
-            copies: random.pick(&[0, 20, 200]) * rough,
-            late: random.pick(&[0, 30, 100]) * rough,
+            loss: random.pick(&[0, 20, 100]) * fault_factor,
+            copies: random.pick(&[0, 20, 200]) * fault_factor,
+            late: random.pick(&[0, 30, 100]) * fault_factor,
             delay_max: random.pick(&[500, 500, 5_000]) * MICRO,
             late_max: random.pick(&[200, 2_000]) * MILLI,
-            flush_max: random.pick(&[1, 1, 10]) * MILLI,
-            down_max: random.pick(&[20, 200, 2_000]) * MILLI,
-            fault_every: random.pick(&[200, 500, 900]) * MILLI,
-            apply_errors: random.pick(&[0, 0, 5, 50]) * rough,
+            sync_max: random.pick(&[1, 1, 10]) * MILLI,
+            downtime_max: random.pick(&[20, 200, 2_000]) * MILLI,
+            fault_interval_max: random.pick(&[200, 500, 900]) * MILLI,
+            apply_errors: random.pick(&[0, 0, 5, 50]) * fault_factor,
             max_message_bytes: random.pick(&[1, 200, 4 << 10]),
             max_in_flight_bytes: random.pick(&[500, 16 << 10]),
             max_in_flight_messages: random.pick(&[1, 2, 8]),
@@ -65,17 +65,17 @@ impl Environment {
         }
     }
 
-    /// Picks a duration between `least` and `most`.
-    pub(crate) fn some(&self, random: &mut Random, least: u64, most: u64) -> u64 {
+    /// Picks a duration between `min` and `max`.
+    pub(crate) fn delay(&self, random: &mut Random, min: u64, max: u64) -> u64 {
         if self.is_symmetric {
-            most
+            max
         } else {
-            random.between(least, most)
+            random.between(min, max)
         }
     }
 
     /// Returns whether the limit on uncommitted bytes is low enough for the clients to reach it.
-    pub(crate) fn has_little_room(&self) -> bool {
+    pub(crate) fn has_low_uncommitted_limit(&self) -> bool {
         self.max_uncommitted_bytes < 1 << 20
     }
 
@@ -130,7 +130,7 @@ impl Environment {
     pub(crate) fn calm(self) -> Self {
         Self {
             delay_max: self.delay_max.min(2 * MILLI),
-            flush_max: self.flush_max.min(2 * MILLI),
+            sync_max: self.sync_max.min(2 * MILLI),
             read_max: MILLI,
             ..self.without_loss()
         }

@@ -23,7 +23,7 @@ pub(crate) struct ClusterSettings {
     /// The random number generator that selects witnesses, if the run has any.
     pub(crate) witnesses: Option<Random>,
     /// How often durable state machines persist their state. See [`setup::Setup`].
-    pub(crate) stored_every: u64,
+    pub(crate) store_interval: u64,
     pub(crate) stores_commands: bool,
     pub(crate) timing: Timing,
     /// The maximum clock drift, in parts per million. If leases are enabled, they are configured to
@@ -36,8 +36,8 @@ pub(crate) struct ClusterSettings {
 
 impl ClusterSettings {
     pub(crate) fn generate(seed: u64, has_disk_faults: bool, random: &mut Random) -> Self {
-        let stored_every = random.pick(&[0, 0, 0, 1, 10][2 * usize::from(has_disk_faults)..]);
-        let stores_commands = stored_every > 0 && random.chance(300);
+        let store_interval = random.pick(&[0, 0, 0, 1, 10][2 * usize::from(has_disk_faults)..]);
+        let stores_commands = store_interval > 0 && random.chance(300);
         let snapshot_entries = random.chance(500).then(|| random.pick(&SNAPSHOT_ENTRIES));
         let timing = generate_timing(random);
         let drift = generate_drift(random);
@@ -46,7 +46,7 @@ impl ClusterSettings {
         let mut witnesses = Random::new(seed ^ WITNESSES_SEED);
         Self {
             witnesses: witnesses.chance(250).then_some(witnesses),
-            stored_every,
+            store_interval,
             stores_commands,
             timing,
             drift,
@@ -63,7 +63,8 @@ impl ClusterSettings {
         // Room for 10 to 300 empty entries.
         config.catch_up_bytes = random.between(10, 300) * Entry::OVERHEAD_BYTES as u64;
         // The digest interval must span several heartbeats, so that followers can catch up between
-        // two digest comparisons. A follower that misses a commit notice waits for the next heartbeat.
+        // two digest comparisons. A follower that misses a commit notice waits for the next
+        // heartbeat.
         config.digest_interval = self.timing.heartbeat * random.pick(&[10, 50, 1_000]);
         config.stop_on_divergence = true;
         config.retained_entries = Some(random.pick(&[0, 0, 0, 10, 100]));

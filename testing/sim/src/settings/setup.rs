@@ -25,14 +25,14 @@ pub(crate) struct Setup {
     pub(crate) join_at: Vec<u64>,
     pub(crate) is_witness: bool,
     /// Whether self-healing is enabled. If not, the operator replaces a corrupt replica.
-    pub(crate) heals: bool,
+    pub(crate) is_self_healing: bool,
     pub(crate) config: Config,
     pub(crate) segment_bytes: u64,
     pub(crate) tail_bytes: usize,
     pub(crate) chunk_bytes: usize,
     /// The number of commits between two writes of the state machine's state to disk. Zero means
     /// that the state is kept only in memory.
-    pub(crate) stored_every: u64,
+    pub(crate) store_interval: u64,
     /// Whether a durable state machine also writes each command, and reports its `applied_index`.
     pub(crate) stores_commands: bool,
     /// Whether the state machine cannot keep up with the clients while its disk is slow.
@@ -40,5 +40,5 @@ pub(crate) struct Setup {
     /// Whether a durable state machine stages incoming snapshots.
     pub(crate) stages: bool,
     /// The maximum delay before each snapshot chunk, which limits the transfer rate.
-    pub(crate) chunk_pause_max: u64,
+    pub(crate) chunk_delay_max: u64,
 }

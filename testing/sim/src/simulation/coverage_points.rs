@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::checks::SITUATIONS;
+use crate::checks::RAFT_POINTS;
 use crate::corruption::Corruption;
 use crate::coverage::Coverage;
 use crate::disk_faults;
@@ -10,7 +10,7 @@ use crate::disk_faults::faults::DiskFault;
 use crate::fault::Fault;
 
 /// The coverage points other than the faults themselves.
-const REACHED: &[&str] = &[
+const COVERAGE_POINTS: &[&str] = &[
     "clock drift enabled",
     "lease reads enabled",
     "large command committed on slow links",
@@ -98,7 +98,7 @@ const REACHED: &[&str] = &[
 ];
 
 /// The ways to start, and the crashes during them, which both modes must reach.
-const STARTS: &[&str] = &[
+const STARTUP_POINTS: &[&str] = &[
     "cluster bootstrapped from configured members",
     "cluster initialized on the founder",
     "cluster initialized on another member",
@@ -117,14 +117,14 @@ const STARTS: &[&str] = &[
 pub(super) fn coverage(reached: &BTreeMap<&'static str, u64>, has_disk_faults: bool) -> Coverage {
     let mut coverage = if has_disk_faults {
         let faults = DiskFault::ALL.into_iter().map(DiskFault::name);
-        Coverage::of(faults.chain([disk_faults::REACHED, STARTS].concat()))
+        Coverage::of(faults.chain([disk_faults::COVERAGE_POINTS, STARTUP_POINTS].concat()))
     } else {
         let faults = Fault::ALL.into_iter().map(Fault::name);
-        let damage = Corruption::ALL.into_iter().map(Corruption::name);
+        let corruptions = Corruption::ALL.into_iter().map(Corruption::name);
         Coverage::of(
             faults
-                .chain(damage)
-                .chain([REACHED, STARTS, SITUATIONS].concat()),
+                .chain(corruptions)
+                .chain([COVERAGE_POINTS, STARTUP_POINTS, RAFT_POINTS].concat()),
         )
     };
     let counts = reached.iter();

@@ -97,14 +97,14 @@ impl Passed {
         });
     }
 
-    /// Adds the statistics of `one` to `self`.
-    pub fn add(&mut self, one: &Self) {
-        self.seeds += one.seeds;
-        self.virtual_nanos += one.virtual_nanos;
-        self.applied += one.applied;
-        self.refused += one.refused;
-        self.reads += one.reads;
-        for (what, count) in &one.reached {
+    /// Adds the statistics of `other` to `self`.
+    pub fn add(&mut self, other: &Self) {
+        self.seeds += other.seeds;
+        self.virtual_nanos += other.virtual_nanos;
+        self.applied += other.applied;
+        self.refused += other.refused;
+        self.reads += other.reads;
+        for (what, count) in &other.reached {
             *self.reached.entry(what).or_default() += count;
         }
     }

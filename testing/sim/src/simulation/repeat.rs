@@ -29,7 +29,7 @@ pub(super) fn command(seed: u64, options: &Options) -> String {
 /// # Panics
 ///
 /// Panics if the value is malformed.
-pub(super) fn wanted() -> Option<(u64, Options)> {
+pub(super) fn requested_run() -> Option<(u64, Options)> {
     let run = env::var(VARIABLE).ok()?;
     let decoded = decode(&run);
     Some(decoded.unwrap_or_else(|| {

@@ -15,7 +15,7 @@ use super::{Chance, Failed, Passed, repeat};
 use crate::clock::MILLI;
 use crate::fault::Fault;
 use crate::host::leader_tasks::{LeaderTasks, TaskFactory};
-use crate::report::{Report, Violation, text_of};
+use crate::report::{Report, Violation, panic_message};
 use crate::settings::Options;
 use crate::world::World;
 use crate::{disk_faults, scenarios};
@@ -88,7 +88,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     /// Returns the failed run, shrunk to as few fault kinds and as short a duration as possible.
     pub fn run_all(&mut self, mut seeds: RangeInclusive<u64>) -> Result<Passed, Failed> {
         let mut passed = Passed::default();
-        if let Some((seed, options)) = repeat::wanted() {
+        if let Some((seed, options)) = repeat::requested_run() {
             let disks = self.options.disks;
             (self.options, seeds) = (Options { disks, ..options }, seed..=seed);
         }
@@ -121,7 +121,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         let ended = ended.unwrap_or_else(|panic| {
             Err(world.with_context(Violation {
                 invariant: "no panic",
-                what: text_of(&*panic),
+                what: panic_message(&*panic),
             }))
         });
         let counts = world.clients.counts;
@@ -139,7 +139,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
             reads: counts.reads,
             refused: counts.not_applied,
             unknown: counts.unknown,
-            committed: world.ledger.open().last(),
+            committed: world.ledger.lock().last(),
             coverage,
             violation: ended.err(),
         }
@@ -159,8 +159,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         };
         failed.options.trace = false;
         loop {
-            let longer = failed.options.clone();
-            let kinds: &[Fault] = if longer.disks {
+            let previous = failed.options.clone();
+            let kinds: &[Fault] = if previous.disks {
                 &[Fault::PowerCut]
             } else {
                 &Fault::ALL
@@ -173,7 +173,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
             self.try_to_shrink(&mut failed, |options| {
                 options.fault_ms = options.fault_ms * 2 / 3;
             });
-            if failed.options == longer {
+            if failed.options == previous {
                 break;
             }
         }
@@ -189,8 +189,10 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         }
         let report = self.run(failed.seed);
         let violation = report.violation;
-        if let Some(still) = violation.filter(|violation| violation.invariant == failed.invariant) {
-            failed.what = still.what;
+        if let Some(reproduced) =
+            violation.filter(|violation| violation.invariant == failed.invariant)
+        {
+            failed.what = reproduced.what;
             failed.virtual_nanos = report.virtual_nanos;
             failed.options = self.options.clone();
         }

@@ -10,7 +10,7 @@ use littleraft::raw::{Bytes, LogId};
 use crate::report::Violation;
 
 /// The maximum number of characters of a command shown in a violation.
-const SHOWN_MAX: usize = 60;
+const MAX_SHOWN_CHARS: usize = 60;
 
 /// The log index of a command.
 pub(crate) type LogIndex = u64;
@@ -48,7 +48,7 @@ pub(crate) struct Ledger {
     /// For each log index, the time at which its command was first applied by any replica, and the
     /// result.
     applied: BTreeMap<LogIndex, (u64, Applied)>,
-    places: BTreeMap<u64, LogIndex>,
+    indexes: BTreeMap<u64, LogIndex>,
     /// The digest after each timer, by the timer's index and the digest before it.
     timers: BTreeMap<(LogIndex, Option<u64>), Option<u64>>,
     /// When a timer last fired on any replica.
@@ -72,37 +72,34 @@ pub(crate) struct SharedLedger(Arc<Mutex<Ledger>>);
 
 impl SharedLedger {
     /// Locks the ledger.
-    pub(crate) fn open(&self) -> MutexGuard<'_, Ledger> {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Ledger> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Ledger {
     /// Records that a replica has applied a command.
-    pub(crate) fn record(&mut self, place: LogIndex, new: Applied) {
-        if let Some((at, known)) = self.applied.get(&place) {
+    pub(crate) fn record(&mut self, index: LogIndex, new: Applied) {
+        if let Some((at, known)) = self.applied.get(&index) {
             if let Some(what) = known.contradicts(&new) {
                 let first = seconds(*at);
                 let second = seconds(self.now);
                 let known = known.by;
                 let new = new.by;
                 let text = format!(
-                    "{what}, at index {}: {known} applied it at {first}, and {new} at {second}",
-                    place
+                    "{what}, at index {index}: {known} applied it at {first}, and {new} at {second}"
                 );
                 self.violate("state machine safety", text);
             }
             return;
         }
-        if let Some(before) = self.places.insert(new.tag, place) {
+        if let Some(before) = self.indexes.insert(new.tag, index) {
             let command = readable(&new.command);
             let by = new.by;
-            let before = before;
-            let again = place;
-            let text = format!("{by} applied {command} at {before}, and again at {again}");
+            let text = format!("{by} applied {command} at {before}, and again at {index}");
             self.violate("exactly once", text);
         }
-        self.applied.insert(place, (self.now, new));
+        self.applied.insert(index, (self.now, new));
     }
 
     /// Records the digests of a state before and after its timer fired.
@@ -119,7 +116,7 @@ impl Ledger {
 
     /// Returns whether a command was applied, and a replica may lack its response.
     pub(crate) fn may_lack_response(&self, tag: u64) -> bool {
-        let index = self.places.get(&tag);
+        let index = self.indexes.get(&tag);
         index.is_some_and(|index| {
             self.has_uncacheable_response || self.lost_responses.contains(index)
         })
@@ -129,21 +126,20 @@ impl Ledger {
     /// command that the replica is about to apply.
     pub(crate) fn compare(&mut self, by: Incarnation, next: LogIndex, digest: Option<u64>) {
         let before = self.applied.range(..next).next_back();
-        let Some((place, (_, known))) = before else {
+        let Some((last, (_, known))) = before else {
             return;
         };
         let mut expected = known.digest;
-        for index in *place..next {
+        for index in *last..next {
             expected = *self.timers.get(&(index, expected)).unwrap_or(&expected);
         }
         let differs = matches!((expected, digest), (Some(known), Some(own)) if known != own);
         if differs {
             let text = format!(
                 "{by} was restored from a snapshot, but its state differs from that of {} after \
-                 {} at {}: the snapshot or the restore code omits some state",
+                 {} at {last}: the snapshot or the restore code omits some state",
                 known.by,
-                readable(&known.command),
-                place
+                readable(&known.command)
             );
             self.violate("snapshot completeness", text);
         }
@@ -163,17 +159,17 @@ impl Ledger {
 
     /// Returns the log position and response of a command, if it was applied.
     pub(crate) fn find(&self, tag: u64) -> Option<(LogId, &str)> {
-        let place = self.places.get(&tag)?;
-        let (_, Applied { term, response, .. }) = self.applied.get(place)?;
-        Some((LogId::new(*place, *term), response))
+        let index = self.indexes.get(&tag)?;
+        let (_, Applied { term, response, .. }) = self.applied.get(index)?;
+        Some((LogId::new(*index, *term), response))
     }
 
     /// Returns a command in readable form, if it was applied.
     pub(crate) fn show(&self, tag: u64) -> String {
-        let place = self.places.get(&tag);
-        let known = place.and_then(|place| Some((place, self.applied.get(place)?)));
-        known.map_or("a command".into(), |(place, (_, applied))| {
-            format!("the command {} at {}", readable(&applied.command), place)
+        let index = self.indexes.get(&tag);
+        let known = index.and_then(|index| Some((index, self.applied.get(index)?)));
+        known.map_or("a command".into(), |(index, (_, applied))| {
+            format!("the command {} at {index}", readable(&applied.command))
         })
     }
 
@@ -216,7 +212,7 @@ fn readable(command: &[u8]) -> String {
         Ok(text) => text.escape_debug().to_string(),
         Err(_) => command.escape_ascii().to_string(),
     };
-    match text.char_indices().nth(SHOWN_MAX) {
+    match text.char_indices().nth(MAX_SHOWN_CHARS) {
         Some((end, _)) => format!("\"{}...\"", &text[..end]),
         None => format!("\"{text}\""),
     }

@@ -139,7 +139,7 @@ impl<M: RawStateMachine> Probe<M> {
 
     /// Fails some attempts to apply a command, and checks that the library retries them.
     fn inject_error(&mut self, index: u64, tag: u64) -> io::Result<()> {
-        let mut ledger = self.ledger.open();
+        let mut ledger = self.ledger.lock();
         let mut permille = ledger.apply_errors;
         if let Some(failed) = self.failed.take() {
             permille *= 4;
@@ -168,7 +168,8 @@ impl<M: RawStateMachine> Probe<M> {
     }
 }
 
-/// Makes an error of the user's state machine stop the replica, so that it need not support retries.
+/// Makes an error of the user's state machine stop the replica, so that it need not support
+/// retries.
 fn permanent(error: io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::InvalidData => error,
@@ -199,7 +200,7 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
     const RESPONSE_ENCODING: Option<Encoding<M::Response>> = M::RESPONSE_ENCODING;
 
     fn apply(&mut self, mut command: Bytes, context: &Context) -> io::Result<M::Response> {
-        let place = context.index;
+        let index = context.index;
         let term = context.term;
         let tag = command.get_u64_le();
         let length = command.get_u32_le();
@@ -208,12 +209,12 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
             let command = (M::COMMAND_ENCODING.decode)(&command)?;
             return self.machine().apply(command, context).map_err(permanent);
         }
-        self.inject_error(place, tag)?;
+        self.inject_error(index, tag)?;
         if std::mem::take(&mut self.is_restored) {
             let digest = self.machine().digest();
             self.ledger
-                .open()
-                .compare(self.shared.incarnation, place, digest);
+                .lock()
+                .compare(self.shared.incarnation, index, digest);
         }
         let response = self
             .machine()
@@ -227,12 +228,12 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
             digest: self.machine().digest(),
             by: self.shared.incarnation,
         };
-        let mut ledger = self.ledger.open();
-        ledger.record(place, applied);
+        let mut ledger = self.ledger.lock();
+        ledger.record(index, applied);
         ledger.has_uncacheable_response |= !Self::is_cacheable(&response);
         if let Some(stored) = &mut self.store {
             stored
-                .store_command(place, &*self.shared.lock())
+                .store_command(index, &*self.shared.lock())
                 .map_err(permanent)?;
         }
         Ok(response)
@@ -260,7 +261,7 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
     fn on_timer(&mut self, context: &Context) {
         let index = context.index;
         let before = self.machine().digest();
-        let mut ledger = self.ledger.open();
+        let mut ledger = self.ledger.lock();
         if self
             .next_deadline()
             .is_none_or(|deadline| context.time < deadline)

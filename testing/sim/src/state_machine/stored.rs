@@ -22,8 +22,8 @@ pub(crate) struct Stored {
     /// The state that survives a crash.
     stored: (LogId, LibraryState),
     /// The number of commits between two writes of the state.
-    every: u64,
-    since: u64,
+    interval: u64,
+    unwritten_commits: u64,
     /// The latest commit, unless it has been written.
     pending: Option<(LogId, LibraryState)>,
     /// Whether each command is written before its batch is committed.
@@ -44,10 +44,10 @@ impl Stored {
         let mut store = Self {
             disk,
             stored: Default::default(),
-            every: setup.stored_every,
+            interval: setup.store_interval,
             stores_commands: setup.stores_commands,
             applied: 0,
-            since: 0,
+            unwritten_commits: 0,
             pending: None,
             exists: false,
         };
@@ -61,8 +61,9 @@ impl Stored {
         store.disk.sync_dir(Path::new(MACHINE_DIR))?;
         let mut bytes = vec![0; file.length()? as usize];
         file.read_at(&mut bytes, 0)?;
-        let damaged = |_: DecodeError| io::Error::other(format!("{} is corrupted", path.display()));
-        let Content(position, library, state, applied) = parse(bytes.into()).map_err(damaged)?;
+        let corrupted =
+            |_: DecodeError| io::Error::other(format!("{} is corrupted", path.display()));
+        let Content(position, library, state, applied) = parse(bytes.into()).map_err(corrupted)?;
         machine.restore(&mut state.reader() as &mut dyn Read)?;
         (store.stored, store.exists) = ((position, LibraryState(library)), true);
         store.applied = applied;
@@ -101,8 +102,8 @@ impl Stored {
         library: &LibraryState,
         machine: &M,
     ) -> io::Result<()> {
-        self.since += 1;
-        if self.since < self.every {
+        self.unwritten_commits += 1;
+        if self.unwritten_commits < self.interval {
             self.pending = Some((upto, library.clone()));
             return Ok(());
         }
@@ -123,7 +124,7 @@ impl Stored {
         library: &LibraryState,
         machine: &M,
     ) -> io::Result<()> {
-        (self.since, self.pending) = (0, None);
+        (self.unwritten_commits, self.pending) = (0, None);
         let mut state = Vec::new();
         machine.snapshot()?.write_to(&mut state)?;
         let dir = Path::new(MACHINE_DIR);

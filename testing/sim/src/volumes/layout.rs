@@ -19,7 +19,7 @@ pub(crate) struct Layout {
     pub(crate) has_mount_points: bool,
     /// The maximum time between two client requests. Most runs have a light load, because
     /// requests account for most of the CPU time.
-    pub(crate) request_pause_max: u64,
+    pub(crate) request_interval_max: u64,
 }
 
 impl Layout {
@@ -33,12 +33,12 @@ impl Layout {
             },
             keeps_quorum: random.chance(600),
             has_mount_points: random.chance(300),
-            request_pause_max: random.pick(&[40, 200, 400, 400, 400]) * MILLI,
+            request_interval_max: random.pick(&[40, 200, 400, 400, 400]) * MILLI,
         }
     }
 
     /// Returns whether there is one initial member, without which the others keep a quorum.
-    pub(crate) fn can_spare_sole_member(self) -> bool {
+    pub(crate) fn tolerates_losing_founder(self) -> bool {
         self.origin == Origin::Grown && self.size >= 3
     }
 

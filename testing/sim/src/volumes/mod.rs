@@ -43,8 +43,8 @@ impl Disks {
     }
 
     /// Returns the maximum time between two client requests.
-    pub(crate) fn request_pause_max(&self) -> u64 {
-        self.layout.request_pause_max
+    pub(crate) fn request_interval_max(&self) -> u64 {
+        self.layout.request_interval_max
     }
 }
 
@@ -56,9 +56,9 @@ pub(crate) struct Volume {
     /// The data directory that was last opened on this volume.
     pub(crate) directory_id: Option<u64>,
     /// The index up to which that directory has stored the committed entries.
-    pub(crate) held: u64,
-    /// The value of `held` for the data that a repair has moved aside.
-    pub(crate) held_aside: Option<u64>,
+    pub(crate) stored: u64,
+    /// The value of `stored` for the data that a repair has moved aside.
+    pub(crate) stored_aside: Option<u64>,
     /// Whether a fault has corrupted or deleted files since the last successful start.
     pub(crate) is_corrupt: bool,
     /// Whether the volume has a durable state that no fault has touched.

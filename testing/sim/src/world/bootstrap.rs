@@ -33,7 +33,7 @@ impl<M: Simulated> World<'_, M> {
                 Members::Configured => Mode::Bootstrap,
                 Members::Initialized | Members::AlwaysInitialized => Mode::Idle,
             };
-            let after = self.environment.some(&mut self.random, 0, 20 * MILLI);
+            let after = self.environment.delay(&mut self.random, 0, 20 * MILLI);
             self.enqueue(after, SimEvent::Start(id));
         }
     }
@@ -80,7 +80,7 @@ impl<M: Simulated> World<'_, M> {
         }
         let machine = (self.application.make)(&SimDisk::default()).expect("state should be empty");
         let has_witness = self.initial_members.iter().any(|member| member.witness);
-        let cannot_restore = self.settings.stored_every == 0 || has_witness;
+        let cannot_restore = self.settings.store_interval == 0 || has_witness;
         if M::Kind::last_persisted(&machine).is_some()
             || self.bootstrap.is_restored() && cannot_restore
         {
@@ -98,7 +98,7 @@ impl<M: Simulated> World<'_, M> {
                 (1..=self.initial_members.len() as u64).for_each(|id| self.restore(id, backup));
             }
             InitialState::RestoredOnFounder => self.restore(1, backup),
-            _ if self.settings.stored_every == 0 => {}
+            _ if self.settings.store_interval == 0 => {}
             _ => self
                 .preloaded(1)
                 .store_unreplicated()

@@ -104,8 +104,8 @@ impl<M: Simulated> World<'_, M> {
         }
     }
 
-    /// Checks that a second cluster commits only if a majority of several initial members was wiped.
-    /// Called after each step of a leader.
+    /// Checks that a second cluster commits only if a majority of several initial members was
+    /// wiped. Called after each step of a leader.
     pub(super) fn check_first_commit(&mut self, id: u64) {
         let running = self.hosts[&id].running.as_ref();
         let raft = running.expect("replica should be running").raft();

@@ -77,9 +77,9 @@ impl<M: Simulated> World<'_, M> {
     /// higher commit index.
     pub(crate) fn is_replaced(&self, id: u64) -> bool {
         let running = self.hosts[&id].running.as_ref();
-        let is_behind =
+        let is_lagging =
             running.is_some_and(|replica| replica.raft().committed() < self.checks.committed());
-        is_behind && self.claims_leadership(id) && self.leader().is_some_and(|newest| newest != id)
+        is_lagging && self.claims_leadership(id) && self.leader().is_some_and(|newest| newest != id)
     }
 
     /// Returns the current leader's committed members, or an empty list if there is no leader.
@@ -139,7 +139,7 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Returns a member whose address is outdated in the membership of a running member.
-    pub(crate) fn misplaced(&self) -> Option<u64> {
+    pub(crate) fn outdated_address(&self) -> Option<u64> {
         if !self.can_move() {
             return None;
         }
@@ -148,18 +148,18 @@ impl<M: Simulated> World<'_, M> {
             .iter()
             .filter_map(|id| self.hosts[id].running.as_ref());
         let mut recorded = running.flat_map(|running| &running.membership().members);
-        let misplaced =
+        let outdated_address =
             recorded.find(|member| self.addresses.address_of(member.id.0) != member.address);
-        misplaced.map(|member| member.id.0)
+        outdated_address.map(|member| member.id.0)
     }
 
     /// Returns whether some members may depend on one particular member to find each other.
     pub(crate) fn may_lose_contact(&self) -> bool {
-        self.can_move() && (self.members().is_empty() || self.misplaced().is_some())
+        self.can_move() && (self.members().is_empty() || self.outdated_address().is_some())
     }
 
     /// Returns whether the cluster can tolerate any failure of `id`.
-    pub(crate) fn can_be_spared(&self, id: u64) -> bool {
+    pub(crate) fn can_tolerate_loss(&self, id: u64) -> bool {
         let members = self.members();
         let is_settled = members.contains(&id) && self.operator.is_quiet(self.now);
         let newest = self.checks.members();
@@ -174,12 +174,12 @@ impl<M: Simulated> World<'_, M> {
             None => false,
         };
         let all_agree = members.iter().all(knows_members) && survives(newest, id, &members);
-        self.faults.data_loss.is_none() && is_settled && all_agree && self.has_other_state(id)
+        self.faults.data_loss.is_none() && is_settled && all_agree && self.has_other_full_copy(id)
     }
 
     /// Returns whether another full replica has received the initial state, which a witness cannot
     /// supply.
-    pub(crate) fn has_other_state(&self, id: u64) -> bool {
+    pub(crate) fn has_other_full_copy(&self, id: u64) -> bool {
         let has_log = |other: u64| self.hosts[&other].durable.log().last().index > 0;
         let mut members = self.members().into_iter();
         members.any(|other| other != id && self.may_lead(other) && has_log(other))

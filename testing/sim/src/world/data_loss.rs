@@ -44,7 +44,7 @@ impl<M: Simulated> World<'_, M> {
         }
         if self.may_lose_again(id) {
             self.reach("disk wiped during repair");
-        } else if !self.can_be_spared(id) {
+        } else if !self.can_tolerate_loss(id) {
             return;
         }
         self.reach("disk wiped");
@@ -83,7 +83,7 @@ impl<M: Simulated> World<'_, M> {
         self.checks.lose(id);
         let host = self.host(id);
         host.durable.forget();
-        host.is_gone = false;
+        host.is_decommissioned = false;
     }
 
     /// Configures a replica to wait until a cluster lists it.
@@ -126,7 +126,7 @@ impl<M: Simulated> World<'_, M> {
             // The member has been replaced in the meantime.
             self.faults.data_loss = None;
             self.crash(id);
-            self.host(id).is_gone = true;
+            self.host(id).is_decommissioned = true;
             return;
         };
         let is_complete = self.faults.data_loss == Some(DataLoss::Repairing(id))
@@ -146,7 +146,8 @@ impl<M: Simulated> World<'_, M> {
     pub(super) fn found_corruption(&mut self, id: u64, error: &str, is_repairable: bool) {
         let portable = |text: &str| text.replace('\\', "/");
         if let Some(DataLoss::Undetected(_, path)) = self.faults.data_loss.clone()
-            && !portable(error).contains(&portable(&self.known_as(id, &path).to_string_lossy()))
+            && !portable(error)
+                .contains(&portable(&self.reported_path(id, &path).to_string_lossy()))
         {
             let text = format!(
                 "the error of replica {id} does not name the corrupted file {}: {error}",
@@ -159,7 +160,7 @@ impl<M: Simulated> World<'_, M> {
         if self.hosts[&id].running.is_some() {
             self.note_fault();
         }
-        if !is_repairable || !self.hosts[&id].setup.heals {
+        if !is_repairable || !self.hosts[&id].setup.is_self_healing {
             self.leave_to_operator(id);
         } else if self.disks.is_none() {
             self.faults.data_loss = Some(DataLoss::Detected(id));
@@ -173,21 +174,21 @@ impl<M: Simulated> World<'_, M> {
             return self.request_wipe(id);
         }
         self.faults.data_loss = Some(DataLoss::Lost(id));
-        self.host(id).is_gone = true;
+        self.host(id).is_decommissioned = true;
         self.enqueue(MILLI, SimEvent::Operate);
     }
 
     /// Returns the path that the error must contain. For a missing snapshot, the error can only
     /// name the snapshot directory. For a received snapshot, the error names the path that the file
     /// has after installation.
-    fn known_as<'p>(&self, id: u64, path: &'p Path) -> &'p Path {
-        let is_gone = !self.hosts[&id]
+    fn reported_path<'p>(&self, id: u64, path: &'p Path) -> &'p Path {
+        let is_deleted = !self.hosts[&id]
             .disk
             .paths()
             .iter()
             .any(|existing| existing == path);
         match path.extension().and_then(OsStr::to_str) {
-            Some("snapshot") if is_gone => path.parent().unwrap_or(path),
+            Some("snapshot") if is_deleted => path.parent().unwrap_or(path),
             Some("part") => Path::new("snapshot"),
             _ => path,
         }

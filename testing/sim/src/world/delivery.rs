@@ -42,8 +42,8 @@ impl<M: Simulated> World<'_, M> {
         let is_cut = self.network.cut.contains(&(from, to));
         // The sender cannot detect which direction of a link has failed, so a failure in either
         // direction may cause the peer to be reported as unreachable.
-        let is_doubted = is_cut || self.network.cut.contains(&(to, from));
-        if is_doubted && self.random.chance(300) {
+        let is_suspected = is_cut || self.network.cut.contains(&(to, from));
+        if is_suspected && self.random.chance(300) {
             let after = self.random.below(50 * MILLI);
             self.enqueue(after, SimEvent::Unreachable { id: from, address });
         }
@@ -57,14 +57,17 @@ impl<M: Simulated> World<'_, M> {
             return;
         }
         for _ in 0..=u64::from(self.random.chance(environment.copies)) {
-            let is_far = self.hosts.get(&to).is_some_and(|host| host.is_far);
-            let late = self.random.chance(environment.late) || is_far;
-            let most = if late {
+            let has_delayed_inbound = self
+                .hosts
+                .get(&to)
+                .is_some_and(|host| host.has_delayed_inbound);
+            let late = self.random.chance(environment.late) || has_delayed_inbound;
+            let max_delay = if late {
                 environment.late_max
             } else {
                 environment.delay_max
             };
-            let mut after = environment.some(&mut self.random, 20 * MICRO, most);
+            let mut after = environment.delay(&mut self.random, 20 * MICRO, max_delay);
             let degradation = |id| self.hosts.get(&id)?.degradation;
             if let Some(degradation) = degradation(from).or(degradation(to)) {
                 after += degradation.message_delay(&mut self.random);
@@ -77,7 +80,7 @@ impl<M: Simulated> World<'_, M> {
     }
 
     pub(crate) fn arrive(&mut self, to: u64, message: &Message) {
-        let message = self.carried(message);
+        let message = self.round_trip(message);
         let Some(host) = self.hosts.get_mut(&to) else {
             return;
         };
@@ -93,7 +96,7 @@ impl<M: Simulated> World<'_, M> {
             _ => {
                 host.received_at = self.now;
                 if message.cluster == self.cluster {
-                    self.checks.arrives(self.now, &message);
+                    self.checks.received(self.now, &message);
                 }
             }
         }
@@ -107,7 +110,7 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Encodes and decodes a message, as the real transport does.
-    fn carried(&mut self, message: &Message) -> Message {
+    fn round_trip(&mut self, message: &Message) -> Message {
         let bytes = message.to_bytes();
         self.journal.received(self.now, message, &bytes);
         Message::from_bytes(bytes).expect("encoded message should decode")

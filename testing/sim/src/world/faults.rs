@@ -21,9 +21,9 @@ impl<M: Simulated> World<'_, M> {
             Fault::HungDisk => self.stall(id).disk_hangs = true,
             Fault::Kill => {
                 self.crash(id);
-                self.hosts[&id].disk.survive_kill();
-                let starts = |event: &SimEvent| matches!(event, SimEvent::Start(of) if *of == id);
-                self.queue.cancel(starts);
+                self.hosts[&id].disk.recover_from_kill();
+                let is_start = |event: &SimEvent| matches!(event, SimEvent::Start(of) if *of == id);
+                self.queue.cancel(is_start);
             }
             // The replica can send but not receive.
             Fault::OneWay => {
@@ -37,7 +37,7 @@ impl<M: Simulated> World<'_, M> {
 
     pub(crate) fn kill(&mut self, id: u64) {
         self.crash(id);
-        self.hosts[&id].disk.survive_kill();
+        self.hosts[&id].disk.recover_from_kill();
         self.restart_later(id);
     }
 
@@ -119,8 +119,8 @@ impl<M: Simulated> World<'_, M> {
         self.end_faults_within(id, 50 * MILLI, 3 * SECOND);
     }
 
-    pub(crate) fn end_faults_within(&mut self, id: u64, least: u64, most: u64) {
-        let after = self.random.between(least, most);
+    pub(crate) fn end_faults_within(&mut self, id: u64, min: u64, max: u64) {
+        let after = self.random.between(min, max);
         self.enqueue(after, SimEvent::EndFaults(id));
     }
 
@@ -130,8 +130,8 @@ impl<M: Simulated> World<'_, M> {
             if std::mem::take(&mut host.is_slow) {
                 host.was_slow_in = Some(host.start);
             }
-            host.is_far = false;
-            host.disk.set_room(None);
+            host.has_delayed_inbound = false;
+            host.disk.set_free_space(None);
             host.disk.fail_reads(None);
             self.delay_reads(id, false);
             self.note_failed_reads(id, "read error while running");
@@ -162,11 +162,11 @@ impl<M: Simulated> World<'_, M> {
         // Cancel scheduled repairs, because they would prematurely end the faults that later
         // scenarios inject. Cancel scheduled faults too, because each fault would schedule another
         // repair.
-        let is_off = |event: &SimEvent| {
-            let breaks = matches!(event, SimEvent::IsolateLeader(_) | SimEvent::Isolate(_));
-            breaks || matches!(event, SimEvent::EndFaults(_) | SimEvent::RequestTo(_))
+        let is_cancelled = |event: &SimEvent| {
+            let is_fault = matches!(event, SimEvent::IsolateLeader(_) | SimEvent::Isolate(_));
+            is_fault || matches!(event, SimEvent::EndFaults(_) | SimEvent::RequestTo(_))
         };
-        self.queue.cancel(is_off);
+        self.queue.cancel(is_cancelled);
         let ids: Vec<u64> = self.hosts.keys().copied().collect();
         for id in ids {
             self.end_faults(id);

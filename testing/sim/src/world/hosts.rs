@@ -21,7 +21,7 @@ use crate::host::process::{AnyReplica, Phase, Process, each};
 use crate::host::recorder::{Record, Recorder};
 use crate::host::stall::Stall;
 use crate::host::{Host, time};
-use crate::operator::JOIN_PATIENCE;
+use crate::operator::JOIN_RETRY_NANOS;
 use crate::settings::setup::{Mode, Setup};
 use crate::state_machine::Simulated;
 use crate::state_machine::probe::{AppliedIndex, Probe};
@@ -36,16 +36,16 @@ impl<M: Simulated> World<'_, M> {
             initializes: false,
             join_at: Vec::new(),
             is_witness,
-            heals: self.disks.is_some() || random.chance(667),
+            is_self_healing: self.disks.is_some() || random.chance(667),
             config,
             segment_bytes: random.pick(&[4 << 10, 16 << 10, 64 << 10]),
             tail_bytes: random.pick(&[0, 1 << 10, 1 << 20]),
             chunk_bytes: random.between(16, 2_000) as usize,
-            stored_every: self.settings.stored_every,
+            store_interval: self.settings.store_interval,
             stages: self.disks.is_some() && random.chance(500),
             stores_commands: self.settings.stores_commands,
             has_slow_machine: random.chance(500),
-            chunk_pause_max: random.pick(&[MILLI, 10 * MILLI, 100 * MILLI]),
+            chunk_delay_max: random.pick(&[MILLI, 10 * MILLI, 100 * MILLI]),
         };
         let host = Host {
             disk: SimDisk::default(),
@@ -62,10 +62,10 @@ impl<M: Simulated> World<'_, M> {
             read_round: 0,
             is_slow: false,
             was_slow_in: None,
-            is_far: false,
+            has_delayed_inbound: false,
             degradation: None,
             stall: Stall::default(),
-            is_gone: false,
+            is_decommissioned: false,
             received_at: 0,
             last_error: String::new(),
         };
@@ -91,7 +91,7 @@ impl<M: Simulated> World<'_, M> {
         self.add_replica(id, is_witness);
         let setup = &mut self.host(id).setup;
         (setup.mode, setup.join_at) = (Mode::Join, vec![contact]);
-        self.operator.joins.insert(id, self.now + JOIN_PATIENCE);
+        self.operator.joins.insert(id, self.now + JOIN_RETRY_NANOS);
         self.start(id);
         id
     }
@@ -253,7 +253,7 @@ impl<M: Simulated> World<'_, M> {
     /// Returns the settings for repairs of this host, if self-healing is enabled.
     fn repairer(&self, id: u64) -> Option<Repairer> {
         let host = &self.hosts[&id];
-        host.setup.heals.then(|| Repairer {
+        host.setup.is_self_healing.then(|| Repairer {
             state: Some(MACHINE_DIR.into()),
             // A run has far more faults than the default daily limit allows.
             repairs_per_day: 1_000,

@@ -107,7 +107,7 @@ impl<'a, M: Simulated> World<'a, M> {
         let ledger = SharedLedger::default();
         let initial_members = initial_members(replicas, settings.witnesses.as_mut());
         let mut environment = Environment::generate(&mut Random::new(seed ^ ENVIRONMENT_SEED));
-        let mut faults = options.faults.some(&mut Random::new(!seed));
+        let mut faults = options.faults.random_subset(&mut Random::new(!seed));
         if environment.is_symmetric {
             faults.0.retain(|fault| *fault == Fault::AllLosePower);
         }
@@ -154,7 +154,7 @@ impl<'a, M: Simulated> World<'a, M> {
 
     /// Returns the violation that has been recorded since the last call, if any.
     pub(crate) fn check(&mut self) -> Result<(), Violation> {
-        let violation = self.ledger.open().violation.take();
+        let violation = self.ledger.lock().violation.take();
         violation.map_or(Ok(()), |violation| Err(self.with_context(violation)))
     }
 
@@ -191,7 +191,7 @@ impl<'a, M: Simulated> World<'a, M> {
     }
 
     pub(crate) fn violate(&self, invariant: &'static str, text: String) {
-        self.ledger.open().violate(invariant, text);
+        self.ledger.lock().violate(invariant, text);
     }
 
     pub(crate) fn election_nanos(&self) -> u64 {
@@ -209,12 +209,12 @@ fn initial_members(replicas: u64, witnesses: Option<&mut Random>) -> Vec<Member>
     let count = witnesses.map_or(0, |random| {
         random.between(replicas.min(2) - 1, replicas / 2)
     });
-    let one = |id| {
+    let member = |id| {
         if id > replicas - count {
             Member::witness(id, address(id))
         } else {
             Member::voter(id, address(id))
         }
     };
-    (1..=replicas).map(one).collect()
+    (1..=replicas).map(member).collect()
 }

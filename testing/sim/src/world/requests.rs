@@ -36,11 +36,11 @@ impl<M: Simulated> World<'_, M> {
                 id,
                 start: host.start,
             },
-            at: host.clock.shows(self.now),
+            at: host.clock.read(self.now),
             timeout: host.setup.config.timeout,
             installs: running.map_or(0, |running| running.installs),
             term: running.map_or(0, |running| running.raft().term()),
-            only_in: None,
+            required_term: None,
             is_lagging: running.is_none_or(|running| is_slow && has_backlog(running)),
         })
     }
@@ -63,12 +63,14 @@ impl<M: Simulated> World<'_, M> {
                 |process| each!(&process.replica, replica => replica.query_leader(QUERY)),
             );
             let query = query.map(|query| Operation::Query(self.clients.committed, query));
-            self.clients.open.extend(query);
+            self.clients.pending.extend(query);
         }
     }
 
     pub(crate) fn request_read(&mut self, id: u64) {
-        self.with_replica(id, |world, replica| world.clients.read_newest(replica));
+        self.with_replica(id, |world, replica| {
+            world.clients.read_linearizable(replica)
+        });
     }
 
     pub(crate) fn request_command(&mut self, id: u64) {

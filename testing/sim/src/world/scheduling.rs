@@ -40,7 +40,7 @@ impl<M: Simulated> World<'_, M> {
         let clock = self.hosts[&id].clock;
         let process = self.process(id);
         let deadline = process.executor.deadline();
-        if let Some(at) = deadline.and_then(|deadline| clock.reaches(deadline))
+        if let Some(at) = deadline.and_then(|deadline| clock.time_of(deadline))
             && process.wake_at.is_none_or(|scheduled| at < scheduled)
         {
             process.wake_at = Some(at);
@@ -69,7 +69,7 @@ impl<M: Simulated> World<'_, M> {
         };
         let degradation = self.hosts[&id].degradation;
         let extra = degradation.map_or(0, |slow| slow.work_delay(kind, self.now, &mut self.random));
-        extra + self.environment.some(&mut self.random, MICRO, max)
+        extra + self.environment.delay(&mut self.random, MICRO, max)
     }
 
     fn max_delay(&self, id: u64, kind: TaskKind) -> u64 {
@@ -80,12 +80,12 @@ impl<M: Simulated> World<'_, M> {
         let limits_rate = self.faults.are_active && self.disks.is_none();
         match kind {
             TaskKind::Raft => WAKEUP_MAX,
-            TaskKind::Log => factor * self.environment.flush_max,
+            TaskKind::Log => factor * self.environment.sync_max,
             TaskKind::Apply if host.has_slow_machine() => 200 * MILLI,
             TaskKind::Apply => factor * 200 * MICRO,
             TaskKind::SaveSnapshot => factor * 5 * MILLI,
             TaskKind::ReadSnapshot | TaskKind::ReceiveSnapshot if limits_rate => {
-                factor * MILLI + host.setup.chunk_pause_max
+                factor * MILLI + host.setup.chunk_delay_max
             }
             _ => factor * MILLI,
         }

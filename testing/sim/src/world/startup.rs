@@ -35,7 +35,7 @@ impl<M: Simulated> World<'_, M> {
         let Some(host) = self.hosts.get_mut(&id) else {
             return;
         };
-        if host.process.is_some() || host.is_gone {
+        if host.process.is_some() || host.is_decommissioned {
             return;
         }
         host.start += 1;
@@ -160,7 +160,7 @@ impl<M: Simulated> World<'_, M> {
     pub(super) fn failed_to_start(&mut self, id: u64, error: &StartError) {
         let text = error.to_string();
         let is_corrupt = Corruption::of_start(error).is_some();
-        let needs_operator = is_corrupt && !self.hosts[&id].setup.heals;
+        let needs_operator = is_corrupt && !self.hosts[&id].setup.is_self_healing;
         let is_misplaced = matches!(
             error,
             StartError::NotAccepted {
@@ -175,7 +175,7 @@ impl<M: Simulated> World<'_, M> {
         } else if is_misplaced && self.faults.allows(Fault::Members) {
             self.log_event(format!("{id} refuses to start: {text}"));
             self.restart_later(id);
-        } else if self.disks.is_none() || !self.check_refusal(id, error) {
+        } else if self.disks.is_none() || !self.check_start_error(id, error) {
             self.violate("restart", format!("replica {id} failed to start: {text}"));
             self.host(id).last_error = text;
         }
@@ -213,7 +213,7 @@ impl<M: Simulated> World<'_, M> {
             start: host.start,
         };
         let mut machine = Probe::new(machine, host.disk.clone(), incarnation, self.ledger.clone());
-        if is_in_memory && host.setup.stored_every > 0 {
+        if is_in_memory && host.setup.store_interval > 0 {
             machine = machine.with_store(&host.setup)?;
         } else if is_in_memory && self.imports(id) && id == 1 {
             // An application with an in-memory state loads the data to import at every start.
@@ -221,7 +221,7 @@ impl<M: Simulated> World<'_, M> {
         }
         let committed = Probe::last_persisted(&machine).map_or(0, |(position, _)| position.index);
         if let Some(applied) = Probe::applied_index(&machine).filter(|index| *index > committed) {
-            let mut ledger = self.ledger.open();
+            let mut ledger = self.ledger.lock();
             ledger.lost_responses.extend(committed + 1..=applied);
             ledger
                 .reached

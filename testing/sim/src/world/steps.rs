@@ -37,7 +37,7 @@ impl<M: Simulated> World<'_, M> {
             self.check_first_commit(id);
         }
         if state == State::Leader && cluster == self.cluster {
-            self.leads(id, term);
+            self.note_leader(id, term);
             self.schedule_change_partition(id);
         }
         self.observe_volume(id);
@@ -48,7 +48,7 @@ impl<M: Simulated> World<'_, M> {
     /// Checks and sends the log worker's acknowledgments, or the notices of a stopping leader.
     pub(super) fn sent_between_steps(&mut self, id: u64, outbox: Outbox) {
         if let Some(checks) = self.checks_of(id)
-            && let Err(violation) = checks.flushed(ReplicaId(id), &outbox.messages)
+            && let Err(violation) = checks.synced(ReplicaId(id), &outbox.messages)
         {
             return self.violate(violation.invariant, violation.what);
         }
@@ -59,7 +59,7 @@ impl<M: Simulated> World<'_, M> {
     fn checks_of(&mut self, id: u64) -> Option<&mut Checks> {
         let cluster = self.process(id).cluster;
         match cluster {
-            _ if self.ledger.open().is_closed => None,
+            _ if self.ledger.lock().is_closed => None,
             cluster if cluster == self.cluster => Some(&mut self.checks),
             cluster => self.bootstrap.candidates.get_mut(&cluster),
         }
@@ -116,7 +116,7 @@ impl<M: Simulated> World<'_, M> {
         }
     }
 
-    fn leads(&mut self, id: u64, term: u64) {
+    fn note_leader(&mut self, id: u64, term: u64) {
         match self.leaders.insert(term, id) {
             Some(other) if other != id => {
                 let text = format!("replicas {other} and {id} are both leader of term {term}");
@@ -127,8 +127,8 @@ impl<M: Simulated> World<'_, M> {
                 self.reach("leader elected");
                 self.log_event(format!("{id} becomes leader of term {term}"));
                 if self.now < self.faults.isolate_leaders_until {
-                    let most = self.random.pick(&[MILLI, 20 * MILLI, 200 * MILLI]);
-                    let after = self.random.below(most);
+                    let max_delay = self.random.pick(&[MILLI, 20 * MILLI, 200 * MILLI]);
+                    let after = self.random.below(max_delay);
                     self.enqueue(after, SimEvent::IsolateLeader(id));
                 }
                 self.schedule_request_burst(id);

@@ -57,7 +57,7 @@ impl<M: Simulated> World<'_, M> {
             StartError::Stopped(_) if is_requested => {
                 self.reach("graceful shutdown completed");
                 self.log_event(format!("{id} has shut down"));
-                self.hosts[&id].disk.survive_kill();
+                self.hosts[&id].disk.recover_from_kill();
                 self.restart_later(id);
             }
             // The reason has already been checked.
@@ -82,7 +82,7 @@ impl<M: Simulated> World<'_, M> {
         match reason {
             _ if self.disks.is_some() => self.check_stop(id, reason),
             StopReason::Removed => {
-                self.host(id).is_gone = true;
+                self.host(id).is_decommissioned = true;
                 self.reach("replica removed");
             }
             // A delayed claim has displaced it while it was a silent replacement.
@@ -145,7 +145,7 @@ impl<M: Simulated> World<'_, M> {
         if disk.has_lost_power() {
             disk.cut_power(&mut self.random);
         } else {
-            disk.survive_kill();
+            disk.recover_from_kill();
         }
     }
 
@@ -154,7 +154,7 @@ impl<M: Simulated> World<'_, M> {
         self.host(id).halt();
         let environment = self.environment;
         let random = &mut self.random;
-        let after = environment.some(random, MILLI, environment.down_max);
+        let after = environment.delay(random, MILLI, environment.downtime_max);
         self.enqueue(after, SimEvent::Start(id));
     }
 }

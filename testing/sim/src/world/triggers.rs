@@ -33,10 +33,10 @@ impl<M: Simulated> World<'_, M> {
         });
         let round = rounds.max().unwrap_or(0);
         let host = self.hosts.get_mut(&id).expect("replica should be running");
-        let begins = round > host.read_round;
+        let starts_round = round > host.read_round;
         host.read_round = host.read_round.max(round);
         let may_pause = self.faults.may_inject(Fault::Pause);
-        if !begins || !may_pause || !self.random.chance(10) {
+        if !starts_round || !may_pause || !self.random.chance(10) {
             return;
         }
         self.log_event(format!("{id} is paused during a read confirmation round"));
@@ -69,14 +69,14 @@ impl<M: Simulated> World<'_, M> {
         let running = self.hosts[&leader].running.as_ref();
         let members = running.map(|replica| replica.membership());
         let joint = members.filter(|membership| {
-            membership.is_joint() && membership.version > self.faults.endangered_change
+            membership.is_joint() && membership.version > self.faults.partitioned_version
         });
         let Some(version) = joint.map(|joint| joint.version) else {
             return;
         };
-        self.faults.endangered_change = version;
-        let most = self.random.pick(&[MILLI, 5 * MILLI, 20 * MILLI]);
-        let after = self.random.below(most);
+        self.faults.partitioned_version = version;
+        let max_delay = self.random.pick(&[MILLI, 5 * MILLI, 20 * MILLI]);
+        let after = self.random.below(max_delay);
         self.enqueue(after, SimEvent::PartitionDuringChange(leader));
     }
 
@@ -117,7 +117,7 @@ fn side_of(leader: u64, members: &Membership, random: &mut Random) -> BTreeSet<u
     let votes = |member: &Member| member.role == Some(Role::Voter);
     let will_vote = |member: &Member| member.next_role == Some(Role::Voter);
     let is_old_half = random.chance(500);
-    let belongs = |member: &&Member| {
+    let is_on_side = |member: &&Member| {
         if is_old_half {
             votes(member)
         } else {
@@ -128,7 +128,7 @@ fn side_of(leader: u64, members: &Membership, random: &mut Random) -> BTreeSet<u
         .members
         .iter()
         .filter(|member| member.id.0 != leader);
-    let mut others: Vec<&Member> = others.filter(belongs).collect();
+    let mut others: Vec<&Member> = others.filter(is_on_side).collect();
     // Prefer replicas that vote in only one of the two configurations (old or new). The replicas on
     // the other side of the partition then still form a majority of the remaining configuration.
     others.sort_by_key(|member| votes(member) && will_vote(member));

@@ -47,7 +47,7 @@ impl<M: Simulated> World<'_, M> {
     /// without that of the member `without`.
     pub(crate) fn has_quorum_of_disks(&self, without: Option<u64>) -> bool {
         self.checks
-            .are_enough_directories(|id| self.is_intact(id) && without != Some(id.replica.0))
+            .can_make_progress_on(|id| self.is_intact(id) && without != Some(id.replica.0))
     }
 
     /// Returns whether this data directory is mounted, and no fault has affected it.
@@ -101,9 +101,9 @@ impl<M: Simulated> World<'_, M> {
         };
         let raft = running.raft();
         if raft.config().cluster == self.cluster {
-            let held = raft.committed().min(raft.durable());
+            let stored = raft.committed().min(raft.durable());
             let volume = self.volume(id);
-            volume.held = volume.held.max(held);
+            volume.stored = volume.stored.max(stored);
         }
     }
 
@@ -157,7 +157,7 @@ impl<M: Simulated> World<'_, M> {
         let has_state = self.has_files(id, MACHINE_DIR);
         let volume = self.volume(id);
         if volume.directory_id != Some(directory_id) {
-            (volume.directory_id, volume.held) = (Some(directory_id), 0);
+            (volume.directory_id, volume.stored) = (Some(directory_id), 0);
             // A repair has replaced any foreign state.
             volume.is_foreign = false;
         }
@@ -172,10 +172,11 @@ impl<M: Simulated> World<'_, M> {
         let has_state = self.has_files(id, MACHINE_DIR);
         let volume = self.volume(id).clone();
         let is_same = volume.directory_id == directory_id;
-        let held = volume.held;
-        let has_log = held == 0 || is_same && last >= held;
+        let stored = volume.stored;
+        let has_log = stored == 0 || is_same && last >= stored;
         if !has_log && !volume.is_corrupt && !volume.is_foreign {
-            let text = format!("the intact volume of {id} had {held} entries, but now has {last}");
+            let text =
+                format!("the intact volume of {id} had {stored} entries, but now has {last}");
             self.violate("intact copies are kept", text);
         }
         if volume.has_intact_state && !has_state {
@@ -194,7 +195,7 @@ impl<M: Simulated> World<'_, M> {
         let had_state = std::mem::take(&mut volume.has_intact_state);
         let was_corrupt = std::mem::replace(&mut volume.is_corrupt, true);
         if !is_foreign {
-            volume.held_aside = volume.held_aside.max(Some(volume.held));
+            volume.stored_aside = volume.stored_aside.max(Some(volume.stored));
         }
         if has_no_log && had_state {
             self.reach("state without a log replaced");
@@ -210,36 +211,40 @@ impl<M: Simulated> World<'_, M> {
         let Some(disks) = &self.disks else {
             return;
         };
-        let Some(aside) = disks.mounted.get(&id).and_then(|volume| volume.held_aside) else {
+        let Some(aside) = disks
+            .mounted
+            .get(&id)
+            .and_then(|volume| volume.stored_aside)
+        else {
             return;
         };
-        let is_kept = |path: &Path| {
+        let is_former = |path: &Path| {
             let name = path.strip_prefix(LOG_DIR);
             name.is_ok_and(|name| name.to_string_lossy().starts_with("former-"))
         };
         if self.has_files(id, OLD_DATA_DIR) {
             return;
         }
-        let is_kept = self.hosts[&id]
+        let is_retained = self.hosts[&id]
             .disk
             .paths()
             .iter()
-            .any(|path| is_kept(path));
+            .any(|path| is_former(path));
         let unmounted = disks.unmounted.iter().map(|(volume, _)| volume);
         let mut volumes = disks.mounted.values().chain(unmounted);
         let has_copy =
-            aside == 0 || volumes.any(|volume| !volume.is_foreign && volume.held >= aside);
-        if !is_kept && !has_copy {
+            aside == 0 || volumes.any(|volume| !volume.is_foreign && volume.stored >= aside);
+        if !is_retained && !has_copy {
             let text = format!("{id} deleted the last copy of the entries up to {aside}");
             self.violate("intact copies are kept", text);
         }
-        self.volume(id).held_aside = None;
+        self.volume(id).stored_aside = None;
         self.reach("old data deleted after a repair");
     }
 
     /// Checks that a member refuses to start only for a true reason. Returns `false` if the error
-    /// is not a refusal.
-    pub(super) fn check_refusal(&mut self, id: u64, error: &StartError) -> bool {
+    /// has none of these reasons.
+    pub(super) fn check_start_error(&mut self, id: u64, error: &StartError) -> bool {
         let is_mounted = self.hosts[&id].disk.is_mounted();
         let is_alone = self.initial_members.len() == 1 && self.member_file(id).is_none();
         let volume = self.volume(id);
