@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{Call, Held, Operation, Violation};
+use crate::{Call, Content, Operation, Violation};
 
 /// Checks the operations on one key.
 ///
@@ -24,13 +24,13 @@ pub fn check(mut history: Vec<Operation>) -> Result<(), Box<Violation>> {
     let mut search = Search::new(&history);
     for event in events(&history) {
         match event {
-            Event::Call(which) if is_relevant[which] => search.call(which),
+            Event::Call(index) if is_relevant[index] => search.call(index),
             Event::Call(_) => {}
-            Event::End(which) => {
-                if let Err(possible) = search.end(which) {
+            Event::End(index) => {
+                if let Err(possible) = search.end(index) {
                     return Err(Box::new(Violation {
-                        key: history[which].key.clone(),
-                        at: which,
+                        key: history[index].key.clone(),
+                        at: index,
                         possible,
                         history,
                     }));
@@ -54,7 +54,7 @@ pub fn check_each(history: Vec<Operation>) -> Result<(), Vec<Violation>> {
     }
     let violations = by_key
         .into_values()
-        .filter_map(|of_key| check(of_key).err());
+        .filter_map(|operations| check(operations).err());
     let violations: Vec<Violation> = violations.map(|violation| *violation).collect();
     if violations.is_empty() {
         Ok(())
@@ -74,10 +74,10 @@ enum Event {
 /// concurrent.
 fn events(history: &[Operation]) -> Vec<Event> {
     let mut events = Vec::new();
-    for (which, operation) in history.iter().enumerate() {
-        events.push((operation.called, 0, Event::Call(which)));
+    for (index, operation) in history.iter().enumerate() {
+        events.push((operation.called, 0, Event::Call(index)));
         if let Some(ended) = operation.ended {
-            events.push((ended.max(operation.called), 1, Event::End(which)));
+            events.push((ended.max(operation.called), 1, Event::End(index)));
         }
     }
     events.sort_by_key(|(at, order, _)| (*at, *order));
@@ -101,13 +101,13 @@ fn is_relevant(history: &[Operation]) -> Vec<bool> {
     }
     loop {
         let before = seen.len();
-        for (which, operation) in history.iter().enumerate() {
-            if !is_relevant[which]
+        for (index, operation) in history.iter().enumerate() {
+            if !is_relevant[index]
                 && operation
                     .written()
                     .is_some_and(|value| seen.contains(&value))
             {
-                is_relevant[which] = true;
+                is_relevant[index] = true;
                 seen.extend(compared_with(operation));
             }
         }
@@ -129,30 +129,30 @@ fn compared_with(operation: &Operation) -> Option<u64> {
 /// A possible state of the register, given the history so far.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Configuration {
-    held: Held,
+    content: Content,
     /// The pending operations that have taken effect, in ascending order.
     applied: Vec<usize>,
 }
 
 impl Configuration {
-    fn has_applied(&self, which: usize) -> bool {
-        self.applied.binary_search(&which).is_ok()
+    fn has_applied(&self, index: usize) -> bool {
+        self.applied.binary_search(&index).is_ok()
     }
 
     /// Returns the configuration after this operation takes effect, if that is consistent with its
     /// response.
-    fn after(&self, which: usize, operation: &Operation) -> Option<Self> {
-        let held = operation.step(self.held)?;
+    fn after(&self, index: usize, operation: &Operation) -> Option<Self> {
+        let content = operation.step(self.content)?;
         let mut applied = self.applied.clone();
-        let place = applied
-            .binary_search(&which)
+        let position = applied
+            .binary_search(&index)
             .expect_err("operation should not be applied yet");
-        applied.insert(place, which);
-        Some(Self { held, applied })
+        applied.insert(position, index);
+        Some(Self { content, applied })
     }
 
     fn without(mut self, forgotten: &BTreeSet<usize>) -> Self {
-        self.applied.retain(|which| !forgotten.contains(which));
+        self.applied.retain(|index| !forgotten.contains(index));
         self
     }
 }
@@ -169,7 +169,7 @@ struct Search<'a> {
 impl<'a> Search<'a> {
     fn new(history: &'a [Operation]) -> Self {
         let first = Configuration {
-            held: Held(None),
+            content: Content(None),
             applied: Vec::new(),
         };
         Self {
@@ -179,23 +179,23 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn call(&mut self, which: usize) {
-        self.pending.insert(which);
+    fn call(&mut self, index: usize) {
+        self.pending.insert(index);
     }
 
     /// Completes an operation, and keeps only the configurations in which the operation has taken
     /// effect. If no such configuration exists, returns the values that the register may have held.
-    fn end(&mut self, which: usize) -> Result<(), Vec<Held>> {
-        if !self.pending.contains(&which) {
+    fn end(&mut self, index: usize) -> Result<(), Vec<Content>> {
+        if !self.pending.contains(&index) {
             // The operation has already taken effect in all configurations.
             return Ok(());
         }
-        let configurations = self.configurations_with(which);
+        let configurations = self.configurations_with(index);
         if configurations.is_empty() {
-            let possible: BTreeSet<Held> = self
+            let possible: BTreeSet<Content> = self
                 .configurations
                 .iter()
-                .map(|configuration| configuration.held)
+                .map(|configuration| configuration.content)
                 .collect();
             return Err(possible.into_iter().collect());
         }
@@ -207,16 +207,16 @@ impl<'a> Search<'a> {
     /// Returns the configurations in which this operation has taken effect. The search only tries
     /// orders in which other pending operations take effect before this operation. Orders in which
     /// they take effect after it are explored in a later step.
-    fn configurations_with(&self, which: usize) -> BTreeSet<Configuration> {
-        let mut with = BTreeSet::new();
+    fn configurations_with(&self, index: usize) -> BTreeSet<Configuration> {
+        let mut result = BTreeSet::new();
         let configurations = self.configurations.iter().cloned();
         let mut unfinished: Vec<Configuration> = configurations
             .map(|configuration| self.with_pending_reads(configuration))
             .collect();
         let mut visited: BTreeSet<Configuration> = unfinished.iter().cloned().collect();
         while let Some(configuration) = unfinished.pop() {
-            if configuration.has_applied(which) {
-                with.insert(configuration);
+            if configuration.has_applied(index) {
+                result.insert(configuration);
                 continue;
             }
             let pending = self
@@ -231,19 +231,20 @@ impl<'a> Search<'a> {
                 }
             }
         }
-        with
+        result
     }
 
     /// Applies all pending reads that match the register's value. A read does not affect other
     /// operations, so applying it immediately is safe and avoids trying every order of concurrent
     /// reads.
     fn with_pending_reads(&self, mut configuration: Configuration) -> Configuration {
-        let reads = |which: &usize| {
-            let operation = &self.history[*which];
-            operation.only_reads() && operation.step(configuration.held).is_some()
+        let is_matching_read = |index: &usize| {
+            let operation = &self.history[*index];
+            operation.only_reads() && operation.step(configuration.content).is_some()
         };
         let pending = self.pending.iter().copied();
-        let new = pending.filter(|index| !configuration.has_applied(*index) && reads(index));
+        let new =
+            pending.filter(|index| !configuration.has_applied(*index) && is_matching_read(index));
         let new: Vec<usize> = new.collect();
         configuration.applied.extend(new);
         configuration.applied.sort_unstable();
@@ -255,13 +256,13 @@ impl<'a> Search<'a> {
     /// been observed.
     fn forget_common(&mut self) {
         let configurations = &self.configurations;
-        let in_all = |which: &usize| {
+        let in_all = |index: &usize| {
             configurations
                 .iter()
-                .all(|configuration| configuration.has_applied(*which))
+                .all(|configuration| configuration.has_applied(*index))
         };
         let forgotten: BTreeSet<usize> = self.pending.iter().copied().filter(in_all).collect();
-        self.pending.retain(|which| !forgotten.contains(which));
+        self.pending.retain(|index| !forgotten.contains(index));
         let configurations = std::mem::take(&mut self.configurations).into_iter();
         self.configurations = configurations
             .map(|configuration| configuration.without(&forgotten))

@@ -22,5 +22,5 @@ mod operation;
 mod violation;
 
 pub use checker::{check, check_each};
-pub use operation::{Call, Held, Operation};
+pub use operation::{Call, Content, Operation};
 pub use violation::Violation;

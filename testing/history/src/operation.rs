@@ -7,7 +7,7 @@ use std::fmt;
 /// Use a distinct value for each write in a history, so that a read identifies the write that it
 /// observed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Held(pub Option<u64>);
+pub struct Content(pub Option<u64>);
 
 /// A client's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub enum Call {
     /// Replaces the value if it equals the expected one (compare-and-swap).
     Swap {
         /// The expected value.
-        expected: Held,
+        expected: Content,
         /// The new value.
         value: u64,
     },
@@ -44,20 +44,20 @@ pub struct Operation {
     pub ended: Option<u64>,
     /// The register's previous content, if the response includes it. This is the value that a get
     /// returned, that a put replaced, or that a swap compared against.
-    pub found: Option<Held>,
+    pub found: Option<Content>,
 }
 
 impl Operation {
     /// Applies the operation to a register that holds `before`. Returns the new content, or `None`
     /// if the response contradicts `before`.
-    pub(crate) fn step(&self, before: Held) -> Option<Held> {
+    pub(crate) fn step(&self, before: Content) -> Option<Content> {
         if self.found.is_some_and(|found| found != before) {
             return None;
         }
         Some(match self.call {
             Call::Get => before,
-            Call::Put { value } => Held(Some(value)),
-            Call::Swap { expected, value } if expected == before => Held(Some(value)),
+            Call::Put { value } => Content(Some(value)),
+            Call::Swap { expected, value } if expected == before => Content(Some(value)),
             Call::Swap { .. } => before,
         })
     }
@@ -80,7 +80,7 @@ impl Operation {
     }
 }
 
-impl fmt::Display for Held {
+impl fmt::Display for Content {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(value) => write!(f, "{value}"),

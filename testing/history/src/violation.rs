@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{Held, Operation};
+use crate::{Content, Operation};
 
 /// Evidence that no order of the operations explains their responses.
 #[derive(Clone, Debug)]
@@ -14,7 +14,7 @@ pub struct Violation {
     /// The index of the first operation whose response cannot be explained.
     pub at: usize,
     /// The values that the register may have held just before that operation completed.
-    pub possible: Vec<Held>,
+    pub possible: Vec<Content>,
 }
 
 impl fmt::Display for Violation {

@@ -259,8 +259,8 @@ fn violation_shows_the_history_and_possible_values() {
 /// these reads would be infeasible.
 #[test]
 fn sixty_concurrent_reads_are_checked_quickly() {
-    let sees = |value: &'static str| move |at: u64| format!("a {at} 100 get = {value}");
-    let reads = (1..30).map(sees("1")).chain((30..60).map(sees("2")));
+    let read_of = |value: &'static str| move |at: u64| format!("a {at} 100 get = {value}");
+    let reads = (1..30).map(read_of("1")).chain((30..60).map(read_of("2")));
     let mut rows = vec!["a 0 1 put 1".to_owned(), "b 2 99 put 2".to_owned()];
     rows.extend(reads);
     let read = |rows: &[String]| check(parse(&rows.iter().map(String::as_str).collect::<Vec<_>>()));

@@ -1,46 +1,49 @@
 //! Compares the checker with a brute-force oracle on thousands of small histories.
 
-use littleraft_history::{Call, Held, Operation, check};
+use littleraft_history::{Call, Content, Operation, check};
 
 const HISTORIES: u64 = 50_000;
 
 #[test]
 fn checker_agrees_with_brute_force() {
-    let mut refused = 0;
+    let mut rejected = 0;
     for seed in 0..HISTORIES {
         let history = random_history(&mut Random(seed));
-        let expected = any_order_explains(&history, Held(None), &mut Vec::new());
+        let expected = any_order_explains(&history, Content(None), &mut Vec::new());
         let found = check(history.clone());
         assert_eq!(
             found.is_ok(),
             expected,
             "seed {seed}: {history:#?} {found:?}"
         );
-        refused += u64::from(found.is_err());
+        rejected += u64::from(found.is_err());
     }
-    let few = HISTORIES / 10;
-    let most = HISTORIES * 9 / 10;
+    let min = HISTORIES / 10;
+    let max = HISTORIES * 9 / 10;
     assert!(
-        (few..most).contains(&refused),
-        "{refused} histories were rejected, so they are not varied enough"
+        (min..max).contains(&rejected),
+        "{rejected} histories were rejected, so they are not varied enough"
     );
 }
 
 /// Tries every order of the operations. Each operation must come after all operations that
 /// completed before it was invoked. An operation with an unknown outcome may be omitted.
-fn any_order_explains(history: &[Operation], held: Held, done: &mut Vec<usize>) -> bool {
-    let left: Vec<usize> = (0..history.len())
+fn any_order_explains(history: &[Operation], content: Content, done: &mut Vec<usize>) -> bool {
+    let remaining: Vec<usize> = (0..history.len())
         .filter(|index| !done.contains(index))
         .collect();
-    if left.iter().all(|index| history[*index].ended.is_none()) {
+    if remaining
+        .iter()
+        .all(|index| history[*index].ended.is_none())
+    {
         return true;
     }
-    left.iter().any(|&next| {
-        let must_wait = left.iter().any(|other| {
+    remaining.iter().any(|&next| {
+        let must_wait = remaining.iter().any(|other| {
             let ended = history[*other].ended;
             ended.is_some_and(|ended| ended < history[next].called)
         });
-        let Some(after) = step(&history[next], held).filter(|_| !must_wait) else {
+        let Some(after) = step(&history[next], content).filter(|_| !must_wait) else {
             return false;
         };
         done.push(next);
@@ -50,20 +53,20 @@ fn any_order_explains(history: &[Operation], held: Held, done: &mut Vec<usize>) 
     })
 }
 
-fn step(operation: &Operation, held: Held) -> Option<Held> {
-    let fits = operation.found.is_none_or(|found| found == held);
+fn step(operation: &Operation, content: Content) -> Option<Content> {
+    let is_consistent = operation.found.is_none_or(|found| found == content);
     let after = match operation.call {
-        Call::Get => held,
-        Call::Put { value } => Held(Some(value)),
+        Call::Get => content,
+        Call::Put { value } => Content(Some(value)),
         Call::Swap { expected, value } => {
-            if expected == held {
-                Held(Some(value))
+            if expected == content {
+                Content(Some(value))
             } else {
-                held
+                content
             }
         }
     };
-    fits.then_some(after)
+    is_consistent.then_some(after)
 }
 
 /// Returns a random history of up to six operations that use only a few distinct values. Many
@@ -81,26 +84,26 @@ fn random_operation(random: &mut Random, client: u64) -> Operation {
         0 => Call::Get,
         1 => Call::Put { value },
         _ => Call::Swap {
-            expected: random_held(random),
+            expected: random_content(random),
             value,
         },
     };
     let called = random.below(12);
-    let answered = random.below(4) > 0;
-    let says = call == Call::Get || random.below(2) == 0;
+    let has_completed = random.below(4) > 0;
+    let reports_content = call == Call::Get || random.below(2) == 0;
     Operation {
         client,
         key: "k".into(),
         call,
         called,
-        ended: answered.then(|| called + random.below(8)),
-        found: (answered && says).then(|| random_held(random)),
+        ended: has_completed.then(|| called + random.below(8)),
+        found: (has_completed && reports_content).then(|| random_content(random)),
     }
 }
 
-fn random_held(random: &mut Random) -> Held {
+fn random_content(random: &mut Random) -> Content {
     let value = random.below(4);
-    Held((value > 0).then_some(value))
+    Content((value > 0).then_some(value))
 }
 
 /// The SplitMix64 random number generator.

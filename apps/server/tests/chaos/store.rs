@@ -9,7 +9,7 @@ use littleraft_api::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, ResponseOp, TxnRequest, request_op, response_op,
 };
 use littleraft_api::mvccpb::KeyValue;
-use littleraft_history::{Call, Held};
+use littleraft_history::{Call, Content};
 use littleraft_launcher::client::{Client, Outcome, timed};
 use tonic::Status;
 use tonic::transport::Channel;
@@ -51,7 +51,7 @@ impl Value {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreResponse {
     /// The request succeeded. Contains the register's previous value, if the response includes it.
-    Done(Option<Held>),
+    Done(Option<Content>),
     NotDone,
     Unknown,
 }
@@ -83,7 +83,7 @@ impl Store {
     }
 
     /// Reads the local state of this server, which may be stale.
-    pub async fn get_local(&mut self, key: &str) -> Result<Held, Status> {
+    pub async fn get_local(&mut self, key: &str) -> Result<Content, Status> {
         let request = RangeRequest {
             serializable: true,
             ..range(key)
@@ -92,12 +92,17 @@ impl Store {
         Ok(held(answer.kvs.first()))
     }
 
-    async fn get(&mut self, key: &str) -> Result<Held, Status> {
+    async fn get(&mut self, key: &str) -> Result<Content, Status> {
         let answer = timed(self.patience, self.kv.range(range(key))).await?;
         Ok(held(answer.kvs.first()))
     }
 
-    async fn put(&mut self, key: &str, value: Value, says: bool) -> Result<Option<Held>, Status> {
+    async fn put(
+        &mut self,
+        key: &str,
+        value: Value,
+        says: bool,
+    ) -> Result<Option<Content>, Status> {
         let request = PutRequest {
             prev_kv: says,
             ..put(key, value)
@@ -106,7 +111,12 @@ impl Store {
         Ok(says.then(|| held(answer.prev_kv.as_ref())))
     }
 
-    async fn swap(&mut self, key: &str, expected: Held, value: Value) -> Result<Held, Status> {
+    async fn swap(
+        &mut self,
+        key: &str,
+        expected: Content,
+        value: Value,
+    ) -> Result<Content, Status> {
         let request = TxnRequest {
             compare: vec![is(key, expected)],
             success: vec![operation(request_op::Request::RequestPut(put(key, value)))],
@@ -133,11 +143,11 @@ fn failed(status: &Status) -> StoreResponse {
     }
 }
 
-fn held(found: Option<&KeyValue>) -> Held {
-    Held(found.map(|kv| Value::read(&kv.value).0))
+fn held(found: Option<&KeyValue>) -> Content {
+    Content(found.map(|kv| Value::read(&kv.value).0))
 }
 
-fn is(key: &str, expected: Held) -> Compare {
+fn is(key: &str, expected: Content) -> Compare {
     let (target, union) = match expected.0 {
         Some(value) => {
             let bytes = Value(value).bytes();

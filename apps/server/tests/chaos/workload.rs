@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use littleraft_history::{Call, Held, Operation};
+use littleraft_history::{Call, Content, Operation};
 use littleraft_launcher::client::Client;
 use tokio::task::JoinHandle;
 
@@ -56,7 +56,7 @@ impl Workload {
                 written: 0,
                 servers: servers.to_vec(),
                 at: random.below(servers.len() as u64) as usize,
-                last: Held(None),
+                last: Content(None),
                 journal: Arc::clone(journal),
                 random: random.branch(),
                 observations: Arc::clone(&observations),
@@ -98,7 +98,7 @@ struct Caller {
     at: usize,
     /// The last value that this client observed. It is used as the expected value in
     /// compare-and-swap requests, so that they have a chance to succeed.
-    last: Held,
+    last: Content,
     journal: Arc<Journal>,
     random: Random,
     observations: Arc<Mutex<Observations>>,

@@ -32,10 +32,10 @@ fn tests() -> BTreeSet<String> {
 }
 
 /// Returns the names in the last column of those tables whose last header is "Test" or "Tests".
-fn cited_tests(page: &str) -> Vec<&str> {
+fn cited_tests(document: &str) -> Vec<&str> {
     let mut names = Vec::new();
     let mut in_table = false;
-    for line in page.lines() {
+    for line in document.lines() {
         let last = line.trim_end_matches('|').rsplit('|').next();
         let cell = last.unwrap_or_default().trim();
         in_table = line.starts_with('|') && (in_table || matches!(cell, "Test" | "Tests"));
@@ -58,8 +58,8 @@ fn cited_tests_and_simulator_invariants_exist() {
         "docs/explanation/guarantees.md",
         "testing/pitfalls.md",
     ] {
-        let page = read(path);
-        let names = cited_tests(&page);
+        let document = read(path);
+        let names = cited_tests(&document);
         assert!(!names.is_empty(), "{path} cites no tests");
         for name in names {
             if !tests.contains(name) && !is_invariant(name.to_owned()) {

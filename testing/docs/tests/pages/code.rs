@@ -1,6 +1,6 @@
 //! Checks that code samples match code that is compiled and run.
 
-use crate::repository::{pages, read, sources};
+use crate::repository::{documents, read, sources};
 
 /// The samples that are run from the document itself, by `check-service-tutorial` and
 /// `apps/run-tests clients`.
@@ -28,8 +28,8 @@ fn readme_program_has_at_most_25_lines() {
     assert!(lines <= 25, "counter.rs has {lines} lines");
 }
 
-fn code_blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a str> {
-    let blocks = page.split("```").skip(1).step_by(2);
+fn code_blocks<'a>(document: &'a str, language: &'a str) -> impl Iterator<Item = &'a str> {
+    let blocks = document.split("```").skip(1).step_by(2);
     blocks.filter_map(move |block| block.strip_prefix(language)?.strip_prefix('\n'))
 }
 
@@ -65,7 +65,7 @@ fn code_samples_come_from_examples_or_doctests() {
             examples += &doc_comments();
         }
         let examples = without_indentation(&examples);
-        for path in pages()
+        for path in documents()
             .iter()
             .filter(|path| !EXECUTED.contains(&(path.as_str(), language)))
         {

@@ -7,8 +7,8 @@ use crate::repository::{files, read};
 const GUIDES: &str = "library/littleraft/guide";
 
 /// Returns the label and the target of each line of the form `[label]: target`.
-fn link_definitions(page: &str) -> impl Iterator<Item = (&str, &str)> {
-    let lines = page.lines().filter_map(|line| line.strip_prefix('['));
+fn link_definitions(document: &str) -> impl Iterator<Item = (&str, &str)> {
+    let lines = document.lines().filter_map(|line| line.strip_prefix('['));
     lines.filter_map(|line| line.split_once("]: "))
 }
 

@@ -5,8 +5,8 @@ use crate::repository::read;
 
 /// Returns the code references in a document's tables. They have the form `file.rs::function`,
 /// `file.rs::Type` or `file.rs::Type.field`.
-fn references(page: &str) -> impl Iterator<Item = &str> {
-    let rows = page.lines().filter(|line| line.starts_with("| "));
+fn references(document: &str) -> impl Iterator<Item = &str> {
+    let rows = document.lines().filter(|line| line.starts_with("| "));
     let quoted = rows.flat_map(|row| row.split('`').skip(1).step_by(2));
     quoted.filter(|text| text.contains(".rs::"))
 }
@@ -33,8 +33,8 @@ fn has_field(code: &str, name: &str, field: &str) -> bool {
 
 #[test]
 fn figure_2_table_refers_to_existing_code() {
-    let page = read("docs/tutorials/tour/figure-2.md");
-    let all: Vec<&str> = references(&page).collect();
+    let document = read("docs/tutorials/tour/figure-2.md");
+    let all: Vec<&str> = references(&document).collect();
     assert!(all.len() > 30, "found only {} references", all.len());
     let missing: Vec<&str> = all.into_iter().filter(|item| !exists(item)).collect();
     assert!(missing.is_empty(), "not found in the core: {missing:#?}");

@@ -41,9 +41,9 @@ pub fn sources(dirs: &[&str], extension: &str) -> String {
 }
 
 /// Returns the paths of all documents, relative to the repository root.
-pub fn pages() -> Vec<String> {
-    let relative = |page: PathBuf| {
-        let path = page.strip_prefix(root());
+pub fn documents() -> Vec<String> {
+    let relative = |document: PathBuf| {
+        let path = document.strip_prefix(root());
         let path = path.expect("path should be under the root");
         path.to_string_lossy().replace('\\', "/")
     };

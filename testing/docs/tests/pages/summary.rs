@@ -1,16 +1,16 @@
 //! Checks the table of contents.
 
-use crate::repository::{pages, read};
+use crate::repository::{documents, read};
 
 #[test]
 fn summary_lists_every_document_once() {
     let summary = read("docs/SUMMARY.md");
-    for path in pages() {
-        let page = path.strip_prefix("docs/");
-        let Some(page) = page.filter(|page| *page != "SUMMARY.md") else {
+    for path in documents() {
+        let document = path.strip_prefix("docs/");
+        let Some(document) = document.filter(|document| *document != "SUMMARY.md") else {
             continue;
         };
-        let count = summary.matches(&format!("]({page})")).count();
-        assert_eq!(count, 1, "docs/SUMMARY.md lists {page} {count} times");
+        let count = summary.matches(&format!("]({document})")).count();
+        assert_eq!(count, 1, "docs/SUMMARY.md lists {document} {count} times");
     }
 }

@@ -18,7 +18,8 @@ fn last_source(prose: &str) -> Option<&str> {
 #[test]
 fn tour_listings_match_their_sources() {
     let scenarios = sources(&["library/core/tests/scenarios"], "txt");
-    let scenario_lines: BTreeSet<&str> = scenarios.lines().filter(|l| !l.is_empty()).collect();
+    let scenario_lines: BTreeSet<&str> =
+        scenarios.lines().filter(|line| !line.is_empty()).collect();
     let mut count = 0;
     let mut unmatched = Vec::new();
     for path in files("docs/tutorials/tour", "md") {

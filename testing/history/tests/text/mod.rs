@@ -1,7 +1,7 @@
 //! Parses histories from text. For example, `a 0 9 swap 1 2 = 1` is a swap by client `a` that was
 //! invoked at time 0 and completed at time 9.
 
-use littleraft_history::{Call, Held, Operation};
+use littleraft_history::{Call, Content, Operation};
 
 pub fn parse(rows: &[&str]) -> Vec<Operation> {
     rows.iter().map(|row| operation(row)).collect()
@@ -9,7 +9,7 @@ pub fn parse(rows: &[&str]) -> Vec<Operation> {
 
 fn operation(row: &str) -> Operation {
     let (request, found) = match row.split_once(" = ") {
-        Some((request, found)) => (request, Some(held(found))),
+        Some((request, found)) => (request, Some(content(found))),
         None => (row, None),
     };
     let words: Vec<&str> = request.split(' ').collect();
@@ -19,7 +19,7 @@ fn operation(row: &str) -> Operation {
             value: number(value),
         },
         ["swap", expected, value] => Call::Swap {
-            expected: held(expected),
+            expected: content(expected),
             value: number(value),
         },
         _ => panic!("invalid operation: {row}"),
@@ -34,8 +34,8 @@ fn operation(row: &str) -> Operation {
     }
 }
 
-fn held(word: &str) -> Held {
-    Held((word != "-").then(|| number(word)))
+fn content(word: &str) -> Content {
+    Content((word != "-").then(|| number(word)))
 }
 
 fn number(word: &str) -> u64 {
