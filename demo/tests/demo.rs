@@ -6,6 +6,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use littleraft_dashboard::frame::{Condition, Frame, MemberRole};
+use littleraft_test_support::until;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -96,14 +97,6 @@ impl Drop for Running {
     fn drop(&mut self) {
         drop(self.process.kill());
         drop(self.process.wait());
-    }
-}
-
-fn until(goal: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out: {goal}");
-        std::thread::sleep(Duration::from_millis(20));
     }
 }
 

@@ -1,9 +1,9 @@
 //! The dashboard of real replicas, as a browser reads it.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::Router;
@@ -11,6 +11,7 @@ use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use littleraft_dashboard::Dashboard;
 use littleraft_dashboard::frame::{Condition, Frame, State};
+use littleraft_test_support::{free_address, until};
 use tempfile::TempDir;
 
 /// A timeout that only detects a hang.
@@ -71,18 +72,6 @@ fn spawn_server(routes: Router, address: SocketAddr) {
     std::thread::spawn(move || runtime.block_on(server.into_future()));
 }
 
-/// Returns addresses below the ephemeral range, so that outgoing connections cannot take them.
-fn free_addresses<const N: usize>() -> [SocketAddr; N] {
-    static PORTS: Mutex<std::ops::Range<u16>> = Mutex::new(0..100);
-    let first = 20_000 + (std::process::id() % 100) as u16 * 100;
-    let mut offsets = PORTS.lock().unwrap();
-    let addresses = offsets
-        .by_ref()
-        .map(|offset| ([127, 0, 0, 1], first + offset).into());
-    let mut free = addresses.filter(|address: &SocketAddr| TcpListener::bind(address).is_ok());
-    [(); N].map(|()| free.next().unwrap())
-}
-
 /// Returns the status code and the remaining lines. HTTP/1.0 avoids chunked encoding.
 fn get(address: SocketAddr, path: &str, host: &str) -> (u16, impl Iterator<Item = String> + use<>) {
     let mut stream = TcpStream::connect(address).unwrap();
@@ -102,18 +91,10 @@ fn frames(address: SocketAddr, path: &str) -> impl Iterator<Item = Frame> + use<
     lines.filter_map(|line| Some(serde_json::from_str(line.strip_prefix("data: ")?).unwrap()))
 }
 
-fn until(goal: &str, condition: impl Fn() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "timed out: {goal}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
 #[test]
 fn dashboards_of_peers_are_merged() {
     let cluster = Cluster::new(3);
-    let addresses = free_addresses::<3>();
+    let addresses = [(); 3].map(|()| free_address());
     let urls = addresses.map(|address| format!("http://{address}"));
     let start = |id| {
         cluster.serve(
@@ -136,7 +117,7 @@ fn dashboards_of_peers_are_merged() {
 #[test]
 fn joining_replica_is_shown_without_the_reason() {
     let cluster = Cluster::new(1);
-    let [address] = free_addresses();
+    let address = free_address();
     let is_ready = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&is_ready);
     let builder = cluster.builder(1).before_bootstrap(move || {
@@ -158,7 +139,7 @@ fn joining_replica_is_shown_without_the_reason() {
 #[test]
 fn other_observers_are_kept() {
     let cluster = Cluster::new(1);
-    let [address] = free_addresses();
+    let address = free_address();
     let [before, after] = [(); 2].map(|()| Arc::new(AtomicBool::new(false)));
     let observe = |builder: Builder<Fragile>, flag: &Arc<AtomicBool>| {
         let flag = Arc::clone(flag);
@@ -176,7 +157,7 @@ fn other_observers_are_kept() {
 #[test]
 fn dashboard_ends_with_its_replica() {
     let cluster = Cluster::new(1);
-    let [address] = free_addresses();
+    let address = free_address();
     let replica = cluster.serve(1, Dashboard::new(), address);
     let mut frames = frames(address, "/frames");
     assert!(frames.next().is_some());
@@ -187,7 +168,7 @@ fn dashboard_ends_with_its_replica() {
 #[test]
 fn unknown_hosts_are_rejected_and_streams_are_limited() {
     let cluster = Cluster::new(1);
-    let [address] = free_addresses();
+    let address = free_address();
     let _replica = cluster.serve(
         1,
         Dashboard::new().peers(["http://peer.invalid:1"]),
@@ -211,7 +192,7 @@ fn nested_router_shows_a_failure_without_its_data() {
     let cluster = Cluster::new(1);
     let (builder, dashboard) = Dashboard::new().attach(cluster.builder(1));
     let replica = builder.start(Fragile::default).unwrap();
-    let [address] = free_addresses();
+    let address = free_address();
     spawn_server(Router::new().nest_service("/raft", dashboard), address);
 
     let (status, mut lines) = get(address, "/raft", "localhost");

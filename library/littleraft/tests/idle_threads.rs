@@ -5,8 +5,10 @@
 
 mod common;
 
-use common::{Dir, Journal, members, outcome, stop, timing, until};
 use littleraft::Replica;
+use tempfile::TempDir;
+
+use common::{Journal, members, outcome, stop, timing, until, until_some};
 
 fn threads() -> usize {
     let tasks = std::fs::read_dir("/proc/self/task");
@@ -15,26 +17,22 @@ fn threads() -> usize {
 
 #[test]
 fn idle_replica_of_three_has_twelve_threads() {
-    let dir = Dir::new("idle-threads");
+    let dir = TempDir::new().unwrap();
     let members = members(3);
     let before = threads();
     let start = |id: u64| {
         Replica::builder(id)
             .members(members.clone())
-            .data_dir(dir.0.join(id.to_string()))
+            .data_dir(dir.path().join(id.to_string()))
             .timing(timing())
             .start(Journal::default)
             .expect("replica should start")
     };
     let replicas = [1, 2, 3].map(start);
     for replica in &replicas {
-        until("a commit", || outcome(replica.propose("x".into())).ok());
+        until_some("a commit", || outcome(replica.propose("x".into())).ok());
     }
-    until("idle replicas", || {
-        (threads() == before + 3 * 12).then_some(())
-    });
+    until("idle replicas", || threads() == before + 3 * 12);
     stop(replicas);
-    until("the end of all threads", || {
-        (threads() == before).then_some(())
-    });
+    until("the end of all threads", || threads() == before);
 }

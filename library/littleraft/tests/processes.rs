@@ -7,8 +7,11 @@ use std::env;
 use std::io::{self, BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
 
-use common::{Dir, Journal, Watchdog, members, outcome, test_builder, timing, until};
 use littleraft::request::ProposeOptions;
+use littleraft_test_support::Watchdog;
+use tempfile::TempDir;
+
+use common::{Journal, members, outcome, test_builder, timing, until_some};
 
 const TEST: &str = "acknowledged_writes_survive_killed_processes";
 /// If this variable is set, the test runs a replica. It holds the id and all addresses.
@@ -20,11 +23,11 @@ const RESPONSE: &str = "response: ";
 struct Process(Child);
 
 impl Process {
-    fn start(id: usize, addresses: &[String], dir: &Dir) -> Self {
+    fn start(id: usize, addresses: &[String], dir: &TempDir) -> Self {
         let child = Command::new(env::current_exe().expect("test binary should have a path"))
             .args(["--exact", TEST, "--nocapture"])
             .env(REPLICA, format!("{id} {}", addresses.join(" ")))
-            .current_dir(&dir.0)
+            .current_dir(dir.path())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn();
@@ -57,10 +60,10 @@ fn run_replica(settings: &str) {
         .start(Journal::default)
         .expect("replica should start");
     for command in io::stdin().lines().map_while(Result::ok) {
-        let mut session = until("a session", || outcome(replica.register_session()).ok());
+        let mut session = until_some("a session", || outcome(replica.register_session()).ok());
         let options = ProposeOptions::new().request_id(session.next_request_id());
         let propose = || outcome(replica.propose_with(command.clone().into(), options)).ok();
-        println!("{RESPONSE}{}", until("a response", propose).response);
+        println!("{RESPONSE}{}", until_some("a response", propose).response);
     }
 }
 
@@ -69,9 +72,8 @@ fn acknowledged_writes_survive_killed_processes() {
     if let Ok(settings) = env::var(REPLICA) {
         return run_replica(&settings);
     }
-    let _watchdog = Watchdog::new();
-    let dir = Dir::new("processes");
-    std::fs::create_dir(&dir.0).expect("directory should be created");
+    let _watchdog = Watchdog::start();
+    let dir = TempDir::new().unwrap();
     let addresses = Vec::from_iter(members(3).into_iter().map(|(_, address)| address));
     let start = |index: usize| Some(Process::start(index + 1, &addresses, &dir));
     // The response is the number of commands, so it reveals any lost or duplicated command.

@@ -9,9 +9,11 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::*;
 use littleraft_core::{MemberId, Message};
 use littleraft_net::{BindError, Handler, Options, Tcp};
+use littleraft_test_support::until;
+
+use common::*;
 
 #[test]
 fn message_and_reply_are_delivered() {

@@ -9,8 +9,10 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::thread;
 use std::time::Duration;
 
-use common::*;
 use littleraft_net::Options;
+use littleraft_test_support::until;
+
+use common::*;
 
 /// Returns two endpoints. The second one's address is a proxy that forwards 100 KiB/s. Incrementing
 /// the returned epoch makes the proxy discard the data of all existing connections.

@@ -7,11 +7,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 
-use common::*;
 use littleraft_core::Message;
 use littleraft_core::join::JoinRequest;
 use littleraft_core::message::Body;
 use littleraft_net::Options;
+use littleraft_test_support::until;
+
+use common::*;
 
 /// The records of each name, and the number of lookups since they were published.
 static DNS: Mutex<BTreeMap<&str, (Vec<SocketAddr>, u32)>> = Mutex::new(BTreeMap::new());

@@ -3,33 +3,16 @@
 mod common;
 
 use std::fs;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use littleraft_net::Tls;
-use littleraft_test_support::{Authority, Issued};
+use littleraft_test_support::{Authority, Issued, until};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use common::*;
-
-/// A temporary directory for certificates, which is deleted on drop.
-struct Folder(PathBuf);
-
-impl Folder {
-    fn new(name: &str) -> Self {
-        let name = format!("little-raft-tls-{name}-{}", std::process::id());
-        Self(std::env::temp_dir().join(name))
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        drop(fs::remove_dir_all(&self.0));
-    }
-}
 
 fn tls(own: &Issued, authority: &Authority) -> Option<Tls> {
     let authority = authority.certificate();
@@ -46,8 +29,8 @@ fn pair(first: Option<Tls>, second: Option<Tls>) -> (End, End) {
 
 #[test]
 fn messages_of_every_size_arrive_in_order() {
-    let folder = Folder::new("order");
-    let authority = Authority::new(&folder.0);
+    let dir = tempfile::tempdir().unwrap();
+    let authority = Authority::new(dir.path());
     let certificates = |name| tls(&authority.issue(name), &authority);
     let (one, two) = pair(certificates("one"), certificates("two"));
     // The large messages exceed the socket buffer, so the writer thread sends the remainder.
@@ -66,9 +49,9 @@ fn messages_of_every_size_arrive_in_order() {
 
 #[test]
 fn invalid_certificate_is_reported_on_both_sides() {
-    let folder = Folder::new("refused");
-    let ours = Authority::new(&folder.0.join("ours"));
-    let theirs = Authority::new(&folder.0.join("theirs"));
+    let dir = tempfile::tempdir().unwrap();
+    let ours = Authority::new(&dir.path().join("ours"));
+    let theirs = Authority::new(&dir.path().join("theirs"));
     let good = tls(&ours.issue("good"), &ours);
     let cases = [
         (
@@ -105,8 +88,8 @@ fn invalid_certificate_is_reported_on_both_sides() {
 
 #[test]
 fn certificate_must_be_valid_for_the_dialed_host() {
-    let folder = Folder::new("host");
-    let authority = Authority::new(&folder.0);
+    let dir = tempfile::tempdir().unwrap();
+    let authority = Authority::new(dir.path());
     let elsewhere = authority.issue_with("elsewhere", |params| {
         params.subject_alt_names.truncate(1);
     });
@@ -120,8 +103,8 @@ fn certificate_must_be_valid_for_the_dialed_host() {
 
 #[test]
 fn custom_configuration_must_authenticate_clients() {
-    let folder = Folder::new("custom");
-    let authority = Authority::new(&folder.0);
+    let dir = tempfile::tempdir().unwrap();
+    let authority = Authority::new(dir.path());
     let own = authority.issue("own");
     let (one, two) = pair(
         tls(&own, &authority),
@@ -155,9 +138,9 @@ fn without_client_auth(own: &Issued, authority: &Authority) -> Tls {
 
 #[test]
 fn rotated_certificates_apply_to_new_connections() {
-    let folder = Folder::new("exchanged");
-    let before = Authority::new(&folder.0.join("before"));
-    let after = Authority::new(&folder.0.join("after"));
+    let dir = tempfile::tempdir().unwrap();
+    let before = Authority::new(&dir.path().join("before"));
+    let after = Authority::new(&dir.path().join("after"));
     let own = before.issue("own");
     let one = listen().secured_by(tls(&own, &before));
     let one = start(one);

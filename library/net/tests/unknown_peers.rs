@@ -7,9 +7,11 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
-use common::*;
 use littleraft_core::Codec;
 use littleraft_net::{Options, WIRE_VERSION};
+use littleraft_test_support::until;
+
+use common::*;
 
 /// A short timeout. A test sets only the timeout that it checks, because a short one can also end a
 /// valid handshake on a loaded host.

@@ -1,12 +1,8 @@
 //! Tests the log worker on a real thread, by pausing each write.
 
-#[allow(dead_code)]
-#[path = "../../../library/littleraft/tests/common/faulty_disk.rs"]
-mod faulty_disk;
-
 use std::cell::RefCell;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use littleraft::Replica;
 use littleraft::config::{Config, Timing};
@@ -14,8 +10,7 @@ use littleraft::request::ProposeOptions;
 use littleraft::status::{State, Status};
 use littleraft::transport::MemoryCluster;
 use littleraft_sim::Histogram;
-
-use self::faulty_disk::FaultyDisk;
+use littleraft_test_support::{FaultyDisk, eventually};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The start of each command, which is followed by one byte with its number.
@@ -47,16 +42,11 @@ fn pause_writes(disk: &FaultyDisk) -> Receiver<PausedWrite> {
     writes
 }
 
-fn poll_status(replica: &Replica<Histogram>, condition: impl Fn(&Status) -> bool) -> Status {
-    let started_at = Instant::now();
-    loop {
-        let status = replica.status();
-        if condition(&status) {
-            return status;
-        }
-        assert!(started_at.elapsed() < TIMEOUT, "timed out: {status:?}");
-        std::thread::sleep(Duration::from_millis(2));
-    }
+fn await_status(replica: &Replica<Histogram>, condition: impl Fn(&Status) -> bool) -> Status {
+    eventually(|| match replica.status() {
+        status if condition(&status) => Ok(status),
+        status => Err(format!("unexpected status: {status:?}")),
+    })
 }
 
 /// Uses a follower, because a leader holds back proposals while it is writing.
@@ -83,7 +73,7 @@ fn entries_are_not_durable_before_their_write_returns() {
         .set_timing(timing)
         .wait()
         .expect("timing should be valid");
-    let status = poll_status(&replicas[0], |status| status.leader.is_some());
+    let status = await_status(&replicas[0], |status| status.leader.is_some());
     let at = usize::from(status.state == State::Leader);
     let follower = &replicas[at];
     let other = &replicas[2];
@@ -93,11 +83,11 @@ fn entries_are_not_durable_before_their_write_returns() {
         let proposal = other.propose_with(command.into(), ProposeOptions::new());
         let index = proposal.wait().expect("proposal should succeed").index;
         indices.borrow_mut().push(index);
-        poll_status(follower, |status| status.last_index >= index)
+        await_status(follower, |status| status.last_index >= index)
     };
     // Wait for an acknowledgment, after which the leader sends entries without waiting for replies.
     let last = replicate().last_index;
-    poll_status(follower, |status| status.durable >= last);
+    await_status(follower, |status| status.durable >= last);
 
     let writes = pause_writes(&disks[at]);
     replicate();

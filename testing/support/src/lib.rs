@@ -1,18 +1,26 @@
 //! Helpers that the tests of the library and of the apps share.
 //!
-//! This crate depends on no other crate of the repository, so that the tests of any crate can use
-//! it. Declare it as a dev-dependency without a version, which Cargo omits when it publishes.
+//! Without the feature `disk`, this crate depends on no other crate of the repository. Declare it
+//! as a dev-dependency without a version, which Cargo omits when it publishes.
 
 mod address;
 #[cfg(feature = "tls")]
 mod authority;
+#[cfg(feature = "disk")]
+mod faulty_disk;
+mod files;
 mod skipped;
 mod wait;
+mod watchdog;
 
 pub use address::free_address;
 #[cfg(feature = "tls")]
 pub use authority::{Authority, Issued, Side};
+#[cfg(feature = "disk")]
+pub use faulty_disk::FaultyDisk;
+pub use files::copy_dir;
 pub use skipped::skipped;
 #[cfg(feature = "tokio")]
 pub use wait::eventually_async;
 pub use wait::{eventually, until, until_some};
+pub use watchdog::Watchdog;

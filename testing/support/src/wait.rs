@@ -47,5 +47,5 @@ pub async fn eventually_async<T, E: Display>(mut attempt: impl AsyncFnMut() -> R
 
 /// Returns the delay before the next attempt. It grows, because many attempts start a process.
 fn backoff(elapsed: Duration) -> Duration {
-    (elapsed / 4).clamp(Duration::from_millis(2), Duration::from_millis(100))
+    (elapsed / 10).clamp(Duration::from_millis(2), Duration::from_millis(100))
 }

@@ -4,14 +4,13 @@ use std::time::Duration;
 
 use littleraft::membership::MemberChange;
 use littleraft_admin::{announce_port, announced_address};
+use littleraft_test_support::{until, until_some};
 use serde_json::{Value, json};
 
 use crate::auth::Service;
 use crate::fixture::http::runtime;
 use crate::fixture::machines::Counter;
-use crate::fixture::{
-    Hosts, Node, address, admin, assert_contains, pin_leader, settle, until, wait,
-};
+use crate::fixture::{Hosts, Node, address, admin, assert_contains, pin_leader, settle, wait};
 
 fn column(output: &Value, name: &str) -> Vec<Value> {
     let members = output["members"].as_array().unwrap();
@@ -61,7 +60,7 @@ fn status_works_without_a_quorum() {
         let health = health(&hosts, &first.endpoint);
         assert_eq!(health[0], "no leader");
         let is_unreachable = |text: &String| text.starts_with("unreachable");
-        health[1..].iter().all(is_unreachable).then_some(())
+        health[1..].iter().all(is_unreachable)
     });
     let outcome = hosts.run_at(&first, "status");
     outcome.assert_fails("only 0 of 3 replicas are healthy");
@@ -80,7 +79,7 @@ fn status_shows_why_a_member_is_joining() {
     assert_contains(&health(&hosts, &second.endpoint)[0], "joining");
     until("both endpoints respond", || {
         let health = health(&hosts, &format!("{},{}", second.endpoint, first.endpoint));
-        (health[0] == "ok" && health[1].contains("joining")).then_some(())
+        health[0] == "ok" && health[1].contains("joining")
     });
 }
 
@@ -95,10 +94,7 @@ fn endpoints_of_different_clusters_are_rejected() {
     // On a busy host, the status request to one of them may time out.
     until("both endpoints respond", || {
         let outcome = hosts.run(&format!("backup file {endpoints}"));
-        outcome
-            .stderr()
-            .contains("different clusters")
-            .then_some(())
+        outcome.stderr().contains("different clusters")
     });
 }
 
@@ -114,19 +110,14 @@ fn status_shows_a_moved_member_until_it_is_updated() {
 
     let remedy = "member update 3=127.0.0.1:3";
     for node in [&first, &second, &third] {
-        until("the remedy is shown", || {
+        until_some("the remedy is shown", || {
             let outcome = hosts.run_at(node, "status");
             let is_shown = outcome.stdout().contains(&format!("run `{remedy}`"));
             is_shown.then(|| outcome.assert_fails("replicas are healthy"))
         });
     }
     until("the address is recorded", || {
-        hosts
-            .run_at(&first, remedy)
-            .0
-            .status
-            .success()
-            .then_some(())
+        hosts.run_at(&first, remedy).0.status.success()
     });
     hosts.healthy_status(&first, "");
 }
@@ -196,7 +187,7 @@ fn dead_member_is_replaced() {
     assert_contains(&text, "Replica 3 is removed once the new one has caught up");
     let fourth = Node::start(hosts.joining(4, 1));
     settle([&first, &second, &fourth]);
-    until("3 is removed", || (ids(&first) == [1, 2, 4]).then_some(()));
+    until("3 is removed", || ids(&first) == [1, 2, 4]);
     assert_eq!(fourth.total(), 6);
     hosts.healthy_status(&first, "");
 

@@ -5,10 +5,11 @@ use std::time::Duration;
 use littleraft::request::ProposeOptions;
 use littleraft_admin::ServeError;
 use littleraft_admin::prometheus::{IntCounter, Registry};
+use littleraft_test_support::{until, until_some};
 
 use crate::fixture::http::Client;
 use crate::fixture::machines::Counter;
-use crate::fixture::{Hosts, Node, admin, assert_contains, serve, until, wait};
+use crate::fixture::{Hosts, Node, admin, assert_contains, serve, wait};
 
 fn value(node: &Node<Counter>, series: &str) -> f64 {
     let text = Client::anonymous(&node.endpoint).get("/metrics").text();
@@ -19,7 +20,7 @@ fn value(node: &Node<Counter>, series: &str) -> f64 {
 
 #[track_caller]
 fn await_value(node: &Node<Counter>, series: &str, condition: impl Fn(f64) -> bool) -> f64 {
-    until(series, || {
+    until_some(series, || {
         Some(value(node, series)).filter(|value| condition(*value))
     })
 }
@@ -56,7 +57,7 @@ fn proposals_are_counted_by_outcome() {
     assert_eq!(counts(), [0.0; 3]);
     let options = ProposeOptions::new().timeout(Duration::from_millis(1));
     first.propose_with(1, options).wait().unwrap_err();
-    until("a failure", || (counts() == [0.0, 0.0, 1.0]).then_some(()));
+    until("a failure", || counts() == [0.0, 0.0, 1.0]);
     let pending = [first.propose(1), first.propose(1)];
     assert_eq!(counts(), [2.0, 0.0, 1.0]);
     let _second = Node::<Counter>::start(hosts.initial(2, 2));
@@ -102,6 +103,6 @@ fn divergence_is_reported() {
     let third = Node { replica, endpoint };
     until("a mismatch", || {
         first.add(1);
-        (value(&third, "has_digest_mismatch") == 1.0).then_some(())
+        value(&third, "has_digest_mismatch") == 1.0
     });
 }

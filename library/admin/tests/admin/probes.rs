@@ -7,14 +7,15 @@ use std::{io, thread};
 use axum::Router;
 use littleraft::membership::{MemberChange, ReplicaId};
 use littleraft::request::WeakReplica;
+use littleraft_test_support::{until, until_some};
 
 use crate::fixture::http::{Client, Server};
 use crate::fixture::machines::{App, Counter, Store};
-use crate::fixture::{Hosts, Node, address, admin, assert_contains, serve, settle, until, wait};
+use crate::fixture::{Hosts, Node, address, admin, assert_contains, serve, settle, wait};
 
 #[track_caller]
 pub fn await_ready(client: &Client) {
-    until("ready", || (client.get("/ready").code == 200).then_some(()));
+    until("ready", || client.get("/ready").code == 200);
 }
 
 /// Asserts that the replica is healthy but not ready, and waits until it reports `reason`.
@@ -25,13 +26,13 @@ fn assert_not_ready(endpoint: &str, reason: &str) {
     until(reason, || {
         let response = client.get("/ready");
         assert_eq!(response.code, 503);
-        response.text().contains(reason).then_some(())
+        response.text().contains(reason)
     });
 }
 
 #[track_caller]
 fn await_closed(endpoint: &str) {
-    until("the port is closed", || TcpStream::connect(endpoint).err());
+    until_some("the port is closed", || TcpStream::connect(endpoint).err());
 }
 
 #[test]

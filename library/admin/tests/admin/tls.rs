@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use littleraft::config::Tls;
 use littleraft_admin::{Admin, ServeError};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use littleraft_test_support::Authority;
 use tempfile::TempDir;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -23,17 +23,12 @@ impl Certificates {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         for name in ["trusted", "foreign"] {
-            let mut params = CertificateParams::default();
-            params.distinguished_name.push(DnType::CommonName, name);
-            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-            let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap());
-            let issuer = issuer.unwrap();
-            let key = KeyPair::generate().unwrap();
-            let params = CertificateParams::new(["localhost".into(), "127.0.0.1".into()]);
-            let own = params.unwrap().signed_by(&key, &issuer).unwrap();
+            let authority = Authority::new(&dir.path().join(format!("{name}-files")));
+            let own = authority.issue(name);
+            let pem = [own.certificate, own.key].map(|file| fs::read(file).unwrap());
             let path = dir.path().join(name);
-            fs::write(path.with_extension("ca"), issuer.pem()).unwrap();
-            fs::write(path, own.pem() + &key.serialize_pem()).unwrap();
+            fs::copy(authority.certificate(), path.with_extension("ca")).unwrap();
+            fs::write(path, pem.concat()).unwrap();
         }
         Self(dir)
     }

@@ -28,6 +28,7 @@ use littleraft::internal::to_unix_nanos;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::transport::{Codec, MemoryCluster};
 use littleraft::{Builder, Context, Replica};
+use littleraft_test_support::until;
 use minicbor::bytes::ByteVec;
 
 use self::store::FaultyStore;
@@ -242,16 +243,4 @@ fn compact_log(replica: &Replica<List>) {
             .expect("snapshot should succeed");
         replica.export_entries(last, 0).wait().is_err()
     });
-}
-
-#[track_caller]
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let started_at = Instant::now();
-    while !holds() {
-        assert!(
-            started_at.elapsed() < TIMEOUT,
-            "timed out waiting for {what}"
-        );
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }

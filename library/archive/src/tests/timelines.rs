@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use littleraft_test_support::copy_dir;
 use littleraft_tools::restore::Restoration;
 
 use super::*;
@@ -81,7 +82,7 @@ fn other_members_restore_from_first_members_timeline() {
         past.restore(dir.path().join(id.to_string()), member, &List::default())
     };
     restore(1, "", RecoveryTarget::Newest).expect("restore should succeed");
-    std::fs::remove_dir_all(dir.path().join("1")).expect("directory should exist");
+    fs::remove_dir_all(dir.path().join("1")).expect("directory should exist");
     let timeline = restore(1, "", RecoveryTarget::At(good)).expect("restore should succeed");
     assert!(
         matches!(restore(2, "", RecoveryTarget::At(good)), Err(ArchiveError::AlreadyRestored(id, _)) if id == timeline)
@@ -184,7 +185,7 @@ fn concurrent_copies_of_cluster_get_separate_timelines() {
     // Both copies of the replica find the timeline's last entry in their logs, and then try to
     // write the same segment.
     store.fail(store::Fault::Slow);
-    let copies = dirs.each_ref().map(|copy_dir| start(copy_dir));
+    let copies = dirs.each_ref().map(|dir| start(dir));
     until("both to take over", || {
         copies
             .iter()
@@ -205,18 +206,4 @@ fn concurrent_copies_of_cluster_get_separate_timelines() {
         copies.iter().all(|copy| found.contains(&copy.list())),
         "{found:?}"
     );
-}
-
-fn copy_dir(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("directory should be created");
-    for entry in fs::read_dir(from).expect("directory should exist") {
-        let name = entry.expect("directory should be readable").file_name();
-        let from = from.join(&name);
-        let to = to.join(&name);
-        if from.is_dir() {
-            copy_dir(&from, &to);
-        } else {
-            fs::copy(from, to).expect("file should be copied");
-        }
-    }
 }

@@ -10,26 +10,28 @@ use littleraft::disk::{Disk, RealDisk};
 use littleraft::error::{JoinError, JoinRejection, ReadError, StartError, StopReason, Unavailable};
 use littleraft::membership::{MemberChange, Role, Witness};
 use littleraft::raw::RawStateMachine;
-use littleraft::status::{Event, Status};
+use littleraft::status::{Event, State, Status};
 use littleraft::{Builder, Replica};
+use littleraft_test_support::Watchdog;
+use tempfile::TempDir;
 
 use super::store::{Mode, Store};
 use super::{
-    Dir, Journal, TIMEOUT, VirtualTime, Watchdog, await_start, members, outcome, test_builder_on,
-    test_config, time, timing, until,
+    Journal, TIMEOUT, VirtualTime, await_start, members, outcome, test_builder_on, test_config,
+    time, timing, until, until_some,
 };
 
 /// The first command of a cluster, whose text is used to locate it in the log and in snapshots.
 pub const FIRST: &str = "the first command";
 /// The timeout of a request that is expected to fail.
 pub const SHORT_TIMEOUT: Duration = Duration::from_millis(50);
-const HOST_COUNT: u64 = 5;
+const HOST_COUNT: u64 = 10;
 
 /// Numbered hosts, each with an address and a volume for its data directory and its member file.
 /// Unless a test chooses otherwise, a replica runs on the host with its id. Dropping this value
 /// stops all replicas that it has started.
 pub struct Hosts {
-    dir: Dir,
+    dir: TempDir,
     addresses: Vec<(u64, String)>,
     /// The simulated clock and network, unless the replicas use threads and TCP.
     hub: Option<VirtualTime>,
@@ -64,12 +66,12 @@ impl Hosts {
 
     fn with(addresses: Vec<(u64, String)>, hub: Option<VirtualTime>) -> Self {
         Self {
-            dir: Dir::new("hosts"),
+            dir: TempDir::new().unwrap(),
             addresses,
             hub,
             reports: Arc::default(),
             stops: RefCell::default(),
-            _watchdog: Watchdog::unless_virtual(),
+            _watchdog: (!time::is_virtual()).then(Watchdog::start),
         }
     }
 
@@ -87,7 +89,7 @@ impl Hosts {
     }
 
     pub fn volume(&self, host: u64) -> PathBuf {
-        self.dir.0.join(host.to_string())
+        self.dir.path().join(host.to_string())
     }
 
     pub fn data(&self, host: u64) -> PathBuf {
@@ -264,7 +266,7 @@ impl Hosts {
     }
 
     pub fn await_report(&self, host: u64, text: &str) {
-        until(text, || self.has_reported(host, text).then_some(()));
+        until(text, || self.has_reported(host, text));
     }
 }
 
@@ -301,22 +303,20 @@ pub fn with_short_timeout<M: RawStateMachine>(builder: Builder<M>) -> Builder<M>
 }
 
 /// Waits until the status satisfies `condition`. Panics with the status if the replica stops
-/// first, or after `TIMEOUT`.
+/// first, or after a timeout.
 #[track_caller]
 pub fn await_status<M: RawStateMachine>(
     replica: &Replica<M>,
     condition: impl Fn(&Status) -> bool,
 ) -> Status {
-    let started_at = time::now();
-    loop {
+    time::eventually(|| {
         let status = replica.status();
         if condition(&status) {
-            return status;
+            return Ok(status);
         }
-        let is_possible = status.stopped.is_none() && time::now() - started_at < TIMEOUT;
-        assert!(is_possible, "unexpected status: {status:?}");
-        time::sleep(Duration::from_millis(2));
-    }
+        assert!(status.stopped.is_none(), "replica has stopped: {status:?}");
+        Err(format!("unexpected status: {status:?}"))
+    })
 }
 
 #[track_caller]
@@ -363,18 +363,13 @@ pub fn await_healthy(replica: &Replica<Journal>) {
 /// Returns the result of a linearizable read, which is retried until the replica has a leader.
 #[track_caller]
 pub fn read<M: RawStateMachine, T: Send + 'static>(replica: &Replica<M>, read: fn(&M) -> T) -> T {
-    let started_at = time::now();
-    loop {
-        match outcome(replica.read(read)) {
-            Ok(value) => return value,
-            Err(error) => {
-                let is_possible =
-                    error != Unavailable::Stopped.into() && time::now() - started_at < TIMEOUT;
-                assert!(is_possible, "{error}: {:?}", replica.status());
-            }
-        }
-        time::sleep(Duration::from_millis(2));
-    }
+    time::eventually(|| {
+        outcome(replica.read(read)).map_err(|error| {
+            let message = format!("{error}: {:?}", replica.status());
+            assert!(error != Unavailable::Stopped.into(), "{message}");
+            message
+        })
+    })
 }
 
 #[track_caller]
@@ -384,7 +379,7 @@ pub fn commands(replica: &Replica<Journal>) -> Vec<String> {
 
 /// Proposes a command until it succeeds, so it may be applied more than once.
 pub fn propose(replica: &Replica<Journal>, command: &'static str) {
-    until(command, || outcome(replica.propose(command.into())).ok());
+    until_some(command, || outcome(replica.propose(command.into())).ok());
 }
 
 /// Takes snapshots until the replica's log no longer has its first entries.
@@ -393,7 +388,7 @@ pub fn compact(replica: &Replica<Journal>) {
         propose(replica, "one more");
         outcome(replica.take_snapshot()).unwrap();
         let first = outcome(replica.export_entries(4, 1));
-        matches!(first, Err(ReadError::Compacted { .. })).then_some(())
+        matches!(first, Err(ReadError::Compacted { .. }))
     });
 }
 
@@ -402,7 +397,7 @@ pub fn make_leader<M: RawStateMachine>(replica: &Replica<M>) {
     until("the replica is the leader", || {
         // This fails during an election.
         let _ = outcome(replica.transfer_leadership(id));
-        (replica.status().leader == id).then_some(())
+        replica.status().leader == id
     });
 }
 
@@ -411,6 +406,19 @@ pub fn remove<M: RawStateMachine>(through: &Replica<M>, id: u64) {
     until("the removal", || {
         let removed = outcome(through.change_members(MemberChange::new().remove(id)));
         let is_gone = through.status().membership().member(id.into()).is_none();
-        (removed.is_ok() || is_gone).then_some(())
+        removed.is_ok() || is_gone
     });
+}
+
+/// Waits until the replica is the leader, without requesting a transfer.
+#[track_caller]
+pub fn await_leadership<M: RawStateMachine>(replica: &Replica<M>) {
+    await_status(replica, |status| status.state == State::Leader);
+}
+
+/// Waits until one of the replicas is the leader, and returns its position.
+#[track_caller]
+pub fn find_leader<M: RawStateMachine>(replicas: &[Replica<M>]) -> usize {
+    let is_leader = |replica: &Replica<M>| replica.status().state == State::Leader;
+    until_some("a leader", || replicas.iter().position(is_leader))
 }

@@ -5,11 +5,12 @@ use littleraft::membership::ReplicaId;
 use littleraft::status::State;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Replica};
+use littleraft_test_support::Watchdog;
 
 use super::time::VirtualTime;
 use super::{
-    Journal, TIMEOUT, Watchdog, await_entry, outcome, prepared, stop, test_builder, timing,
-    timing_with_election, until,
+    Journal, TIMEOUT, await_entry, outcome, prepared, stop, test_builder, time, timing,
+    timing_with_election, until, until_some,
 };
 
 /// What connects the replicas.
@@ -76,7 +77,7 @@ impl<H: Hub> Journals<H> {
             disks: (0..count).map(|_| MemoryDisk::new()).collect(),
             replicas: (0..count).map(|_| None).collect(),
             hub,
-            _watchdog: Watchdog::unless_virtual(),
+            _watchdog: (!time::is_virtual()).then(Watchdog::start),
         }
     }
 
@@ -92,12 +93,12 @@ impl<H: Hub> Journals<H> {
     /// Sets an election timeout that is longer than any wait.
     pub fn disable_elections(&self) {
         let long = timing_with_election(2 * TIMEOUT);
-        until("the long timeout is committed", || {
+        until_some("the long timeout is committed", || {
             outcome(self.at(self.leader()).set_timing(long)).ok()
         });
         until("all replicas use the long timeout", || {
             let mut statuses = self.running().map(Replica::status);
-            statuses.all(|status| status.timing == long).then_some(())
+            statuses.all(|status| status.timing == long)
         });
     }
 
@@ -141,7 +142,7 @@ impl<H: Hub> Journals<H> {
 
     /// Waits for a leader that a majority follows, and returns its id.
     pub fn leader(&self) -> u64 {
-        until("a leader", || {
+        until_some("a leader", || {
             let leader = self
                 .running()
                 .map(Replica::status)
@@ -158,7 +159,7 @@ impl<H: Hub> Journals<H> {
 
     /// Waits for a replica that follows the leader, and returns its id.
     pub fn follower(&self) -> u64 {
-        until("a follower", || {
+        until_some("a follower", || {
             let leader = Some(ReplicaId(self.leader()));
             let mut all = self.running().map(Replica::status);
             let follower = all.find(|status| Some(status.id) != leader && status.leader == leader);

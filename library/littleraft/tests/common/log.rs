@@ -11,11 +11,11 @@ use littleraft::error::ReadError;
 use littleraft::raw::{Entry, RawStateMachine};
 use littleraft_wal::{OfflineWal, Options};
 
-use super::{outcome, until};
+use super::{outcome, until_some};
 
 /// Waits until the entry at `index` is applied, and returns it unless it has been compacted.
 pub fn stored_entry<M: RawStateMachine>(replica: &Replica<M>, index: u64) -> Option<Entry> {
-    until("the entry is applied", || {
+    until_some("the entry is applied", || {
         match outcome(replica.export_entries(index, 1)) {
             Ok(entries) => entries.into_iter().next().map(Some),
             Err(ReadError::Compacted { .. }) => Some(None),
@@ -31,7 +31,7 @@ pub fn is_compacted<M: RawStateMachine>(replica: &Replica<M>, index: u64) -> boo
 
 /// Returns the indices of all entries in a running replica's directory, even unapplied ones.
 pub fn stored_indices(dir: &Path) -> RangeInclusive<u64> {
-    let copy = until("a consistent copy of the log", || {
+    let copy = until_some("a consistent copy of the log", || {
         let disk = Arc::new(copy_log(dir).ok()?);
         OfflineWal::read(disk, dir, Options::default()).ok()?
     });

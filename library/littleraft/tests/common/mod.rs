@@ -2,7 +2,6 @@
 #![allow(dead_code, missing_docs)]
 
 pub mod durable;
-pub mod faulty_disk;
 pub mod filter;
 pub mod hosts;
 pub mod journals;
@@ -12,30 +11,29 @@ pub mod store;
 pub mod straggler;
 pub mod time;
 
-use std::io::{self, Read, Write as _};
-use std::net::TcpListener;
-use std::path::{Path, PathBuf};
+use std::io::{self, Read};
+use std::path::Path;
 use std::str::{self, FromStr};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
-use std::{fs, panic, thread};
+use std::{panic, thread};
 
 use littleraft::config::{Config, Timing};
 use littleraft::disk::{Disk, RealDisk};
 use littleraft::error::{
     ChangeError, MembersError, ProposeError, StartError, Unavailable, UnknownCause,
 };
-use littleraft::membership::{MemberChange, Membership};
+use littleraft::membership::{MemberChange, Membership, Role};
 use littleraft::raw::{Bytes, Encoding, InMemory, LeaderQuery, RawStateMachine};
 use littleraft::request::{Committed, ProposeOptions};
 use littleraft::{Builder, Context, Replica};
+use littleraft_test_support::free_address;
 
 // Not every test binary uses each fixture.
 #[allow(unused_imports)]
 pub use self::journals::Journals;
-pub use self::time::VirtualTime;
+pub use self::time::{VirtualTime, until, until_some};
 
 /// The timeout for every expected event. It only detects hangs.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -171,52 +169,25 @@ pub fn prepared<M: Send>(machine: M) -> impl FnMut() -> M + Send {
     move || machine.take().expect("factory should be called only once")
 }
 
-/// Waits until `condition` returns a value. Panics after `TIMEOUT`.
-#[track_caller]
-pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let started_at = time::now();
-    loop {
-        if let Some(found) = condition() {
-            return found;
-        }
-        assert!(
-            time::now() - started_at < TIMEOUT,
-            "timed out waiting for: {what}"
-        );
-        time::sleep(Duration::from_millis(2));
-    }
-}
-
-/// A watchdog for the whole test. If the test hangs, for example in a `stop` that never returns,
-/// the watchdog prints a message and exits the process.
-pub struct Watchdog(Option<Sender<()>>);
-
-impl Watchdog {
-    pub fn new() -> Self {
-        const LIMIT: Duration = Duration::from_secs(300);
-        let (alive, ended) = channel::<()>();
-        let test = thread::current().name().unwrap_or("a test").to_owned();
-        thread::spawn(move || {
-            if ended.recv_timeout(LIMIT) == Err(RecvTimeoutError::Timeout) {
-                // Write to stderr directly, because the test harness would capture the output of
-                // `eprintln!`.
-                let _ = writeln!(io::stderr(), "{test} is still running after {LIMIT:?}");
-                std::process::exit(101);
-            }
-        });
-        Self(Some(alive))
-    }
-
-    /// Returns a watchdog, unless this thread has a [`VirtualTime`], which has its own.
-    pub fn unless_virtual() -> Option<Self> {
-        (!time::is_virtual()).then(Self::new)
-    }
-}
-
 /// Waits for the outcome. Panics after `TIMEOUT`.
 #[track_caller]
 pub fn outcome<T, E>(pending: littleraft::Pending<T, E>) -> Result<T, E> {
     time::timeout(TIMEOUT, pending).expect("operation should not time out")
+}
+
+/// Returns the commands from one linearizable read, which must succeed.
+#[track_caller]
+pub fn read_commands(replica: &Replica<Journal>) -> Vec<String> {
+    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
+}
+
+/// Returns the voters in the replica's membership.
+pub fn voters<M: RawStateMachine>(replica: &Replica<M>) -> Vec<u64> {
+    let members = replica.status().members;
+    let voters = members
+        .iter()
+        .filter(|member| member.role == Some(Role::Voter));
+    voters.map(|member| member.id.0).collect()
 }
 
 /// Asserts that the replica cannot commit a command. The command may still be applied later.
@@ -236,7 +207,7 @@ pub fn assert_proposal_times_out(replica: &Replica<Journal>) {
 #[track_caller]
 pub fn reduce_voters<M: RawStateMachine>(through: &Replica<M>, change: MemberChange) -> Membership {
     use ChangeError::{NoEligibleLeader, NoQuorum};
-    until("the remaining voters can commit", || {
+    until_some("the remaining voters can commit", || {
         match outcome(through.change_members(change.clone())) {
             Err(MembersError::Rejected(NoQuorum(_) | NoEligibleLeader)) => None,
             result => Some(result.expect("change should succeed")),
@@ -268,69 +239,21 @@ pub fn stop<M: RawStateMachine>(replicas: impl IntoIterator<Item = Replica<M>>) 
     }
 }
 
-/// A directory for one test, deleted when this value is dropped.
-pub struct Dir(pub PathBuf);
-
-impl Dir {
-    pub fn new(name: &str) -> Self {
-        static CREATED: AtomicU32 = AtomicU32::new(0);
-        let process = std::process::id();
-        let number = CREATED.fetch_add(1, Ordering::Relaxed);
-        let dir = std::env::temp_dir().join(format!("little-raft-{name}-{process}-{number}"));
-        let _ = fs::remove_dir_all(&dir);
-        Self(dir)
-    }
-}
-
-impl Drop for Dir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-        // Also remove the member file, which a replica creates next to its data directory.
-        let _ = fs::remove_file(self.0.with_extension("member"));
-    }
-}
-
-/// Returns members with currently unused ports. The ports are below the ephemeral range, because an
-/// outgoing connection could otherwise take a port while its replica is down.
-///
-/// On virtual time, the addresses are fixed, because the simulated network opens no ports.
+/// Returns members with unused loopback addresses.
 pub fn members(count: u64) -> Vec<(u64, String)> {
-    static SEARCHES: AtomicU32 = AtomicU32::new(0);
-    if time::is_virtual() {
-        return Vec::from_iter((1..=count).map(|id| (id, format!("127.0.0.1:{}", 7_000 + id))));
-    }
-    let begin = std::process::id().wrapping_mul(37);
-    let addresses = (0..4_000).map(|_| {
-        let search = SEARCHES.fetch_add(1, Ordering::Relaxed);
-        format!("127.0.0.1:{}", 5_000 + begin.wrapping_add(search) % 4_000)
-    });
-    let free = addresses.filter(|address| TcpListener::bind(address).is_ok());
-    let members: Vec<(u64, String)> = (1..=count).zip(free).collect();
-    assert_eq!(
-        members.len() as u64,
-        count,
-        "not enough free loopback ports"
-    );
-    members
+    let address = |id| {
+        if time::is_virtual() {
+            // The simulated network opens no ports, and its runs must be reproducible.
+            format!("127.0.0.1:{}", 7_000 + id)
+        } else {
+            free_address().to_string()
+        }
+    };
+    (1..=count).map(|id| (id, address(id))).collect()
 }
 
 /// Overwrites part of a file in place.
 pub fn overwrite(path: &Path, offset: u64, bytes: &[u8]) {
     let file = RealDisk.open(path).expect("file should exist");
     file.write_at(bytes, offset).expect("write should succeed");
-}
-
-/// Copies a directory and its contents.
-pub fn copy_dir(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("directory should be created");
-    for entry in fs::read_dir(from).expect("directory should exist") {
-        let name = entry.expect("directory should be readable").file_name();
-        let from = from.join(&name);
-        let to = to.join(&name);
-        if from.is_dir() {
-            copy_dir(&from, &to);
-        } else {
-            fs::copy(from, to).expect("file should be copied");
-        }
-    }
 }

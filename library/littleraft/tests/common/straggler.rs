@@ -4,70 +4,59 @@
 use littleraft::Replica;
 use littleraft::membership::MemberChange;
 use littleraft::raw::RawStateMachine;
-use littleraft::status::State;
 
+use super::hosts::Hosts;
 use super::proxy::Proxy;
-use super::{Dir, Journal, Watchdog, members, outcome, test_builder, test_config, timing, until};
+use super::{Journal, outcome, prepared, test_config, until_some};
 
 /// The id of the lagging replica.
 pub const STRAGGLER: u64 = 3;
 /// The approximate size of a snapshot.
 pub const STATE_BYTES: u64 = 4 << 20;
 const COMMANDS: u64 = 60;
+/// The host at whose address the straggler listens, while the proxy has its recorded address.
+const BEHIND_PROXY: u64 = 4;
 
 /// Three replicas, one of them behind a proxy.
 pub struct ProxiedCluster {
-    dir: Dir,
-    /// The id and the address of each replica.
-    members: Vec<(u64, String)>,
-    straggler_listens: String,
     pub proxy: Proxy,
-    _watchdog: Watchdog,
+    hosts: Hosts,
 }
 
 impl ProxiedCluster {
-    pub fn new(name: &str) -> Self {
-        let mut addresses = members(4);
-        let (_, straggler_listens) = addresses.pop().expect("member list should not be empty");
-        let (_, proxied) = &addresses[STRAGGLER as usize - 1];
-        Self {
-            dir: Dir::new(name),
-            proxy: Proxy::new(proxied, &straggler_listens),
-            members: addresses,
-            straggler_listens,
-            _watchdog: Watchdog::new(),
-        }
+    pub fn new() -> Self {
+        let hosts = Hosts::tcp();
+        let proxy = Proxy::new(hosts.address(STRAGGLER), hosts.address(BEHIND_PROXY));
+        Self { proxy, hosts }
     }
 
     pub fn start<M: RawStateMachine>(&self, id: u64, machine: M) -> Replica<M> {
-        let builder = test_builder::<M>(id)
-            .data_dir(self.dir.0.join(id.to_string()))
-            .timing(timing())
-            .config(test_config(|config| {
-                config.retained_entries = Some(20);
-                // Retain no log for lagging followers. Otherwise, a new leader would assume that
-                // the lagging replica is reachable and postpone compaction.
-                config.catch_up_bytes = 0;
-                config.snapshot_rate = Some(2 * STATE_BYTES);
-                config.cache_bytes = 1 << 20;
-            }));
+        let hosts = &self.hosts;
+        let builder = hosts.on(id, id).config(test_config(|config| {
+            config.retained_entries = Some(20);
+            // Retain no log for lagging followers. Otherwise, a new leader would assume that
+            // the lagging replica is reachable and postpone compaction.
+            config.catch_up_bytes = 0;
+            config.snapshot_rate = Some(2 * STATE_BYTES);
+            config.cache_bytes = 1 << 20;
+        }));
         let builder = match id {
             STRAGGLER => builder
-                .members(self.members.clone())
-                .join([&self.members[0].1])
-                .listen(&self.straggler_listens),
-            _ => builder.members(self.members[..2].to_vec()),
+                .members(hosts.members(3))
+                .join([hosts.address(1)])
+                .listen(hosts.address(BEHIND_PROXY)),
+            _ => builder.members(hosts.members(2)),
         };
         builder
-            .start_any(super::prepared(machine))
+            .start_any(prepared(machine))
             .expect("replica should start")
     }
 
     /// Starts the two initial members, and adds the straggler as a learner that is not running.
     pub fn start_pair<M: RawStateMachine>(&self, machine: impl Fn(u64) -> M) -> [Replica<M>; 2] {
         let pair = [1, 2].map(|id| self.start(id, machine(id)));
-        let (id, address) = &self.members[STRAGGLER as usize - 1];
-        let change = MemberChange::new().add_learner(*id, address);
+        let address = self.hosts.address(STRAGGLER);
+        let change = MemberChange::new().add_learner(STRAGGLER, address);
         outcome(pair[0].change_members(change)).expect("straggler should be added");
         pair
     }
@@ -75,7 +64,7 @@ impl ProxiedCluster {
     /// Breaks the lagging replica's connections once it has stored 75% of a snapshot from one of
     /// the `senders`. Returns the number of bytes transferred so far.
     pub fn cut_in_the_middle<M: RawStateMachine>(&self, senders: &[Replica<M>]) -> u64 {
-        until("most of the snapshot is stored", || {
+        until_some("most of the snapshot is stored", || {
             let followers = senders.iter().flat_map(|sender| sender.status().followers);
             followers
                 .filter(|follower| follower.id.0 == STRAGGLER)
@@ -97,13 +86,6 @@ impl ProxiedCluster {
             "{rest} bytes were transferred for a quarter of a snapshot of {STATE_BYTES}"
         );
     }
-}
-
-pub fn leader<M: RawStateMachine>(replicas: &[&Replica<M>]) -> usize {
-    until("a leader", || {
-        let leads = |replica: &&Replica<M>| replica.status().state == State::Leader;
-        replicas.iter().position(leads)
-    })
 }
 
 /// Returns two replicas whose snapshots have the same positions, and whose logs are compacted.

@@ -3,6 +3,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::future::{pending, poll_fn};
 use std::ops::Deref;
 use std::pin::pin;
@@ -13,11 +14,12 @@ use std::{mem, thread};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use littleraft::Pending;
+use littleraft_test_support::Watchdog;
 use littleraft_testing::{App, Test, TestCluster};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::oneshot;
 
-use super::{Journal, Watchdog};
+use super::{Journal, TIMEOUT};
 
 thread_local! {
     /// Stays entered, so that the replicas' handles can read its clock between two waits.
@@ -66,7 +68,7 @@ impl VirtualTime {
             Self {
                 number,
                 cluster,
-                _watchdog: Watchdog::new(),
+                _watchdog: Watchdog::start(),
             }
         })
     }
@@ -137,4 +139,32 @@ pub fn timeout<T, E>(limit: Duration, pending: Pending<T, E>) -> Option<Result<T
     } else {
         pending.wait_timeout(limit).ok()
     }
+}
+
+/// Retries `attempt` until it succeeds. Panics with the last error after a timeout.
+#[track_caller]
+pub fn eventually<T, E: Display>(mut attempt: impl FnMut() -> Result<T, E>) -> T {
+    if !is_virtual() {
+        return littleraft_test_support::eventually(attempt);
+    }
+    let started_at = now();
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(error) => assert!(now() - started_at < TIMEOUT, "timed out: {error}"),
+        }
+        sleep(Duration::from_millis(2));
+    }
+}
+
+/// Like [`eventually`], but waits until `condition` is true. `what` describes it for the panic.
+#[track_caller]
+pub fn until(what: &str, mut condition: impl FnMut() -> bool) {
+    until_some(what, || condition().then_some(()));
+}
+
+/// Like [`until`], but waits until `find` returns a value.
+#[track_caller]
+pub fn until_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
+    eventually(|| find().ok_or(what))
 }

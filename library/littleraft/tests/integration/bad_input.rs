@@ -12,12 +12,13 @@ use littleraft::config::Tls;
 use littleraft::membership::MemberChange;
 use littleraft::request::{ProposeOptions, RequestId};
 use littleraft::status::{Event, Status};
-use rcgen::{CertificateParams, CertifiedIssuer, KeyPair};
+use littleraft_test_support::{Authority, Watchdog};
+use tempfile::TempDir;
 
 use crate::common::hosts::await_status;
 use crate::common::{
-    Dir, Journal, TIMEOUT, Watchdog, await_entry, await_start, members, outcome, stop,
-    test_builder, test_config, timing, until,
+    Journal, TIMEOUT, await_entry, await_start, members, outcome, stop, test_builder, test_config,
+    timing, until_some,
 };
 
 /// A test case: its name, an attempt that returns the error message, and a substring that the
@@ -26,17 +27,17 @@ type Row<'a> = (&'a str, &'a dyn Fn() -> String, &'a str);
 
 #[test]
 fn mistakes_return_helpful_errors_and_change_nothing() {
-    let _watchdog = Watchdog::new();
-    let dir = Dir::new("mistakes");
-    let other = Dir::new("more-mistakes");
+    let _watchdog = Watchdog::start();
+    let dir = TempDir::new().unwrap();
+    let other = TempDir::new().unwrap();
     let mut initial_members = members(4);
     let (_, fourth) = initial_members
         .pop()
         .expect("member list should not be empty");
     let first = &initial_members[0].1;
     let third = &initial_members[2].1;
-    let builder = |id: u64, dir: &Dir| {
-        let builder = test_builder::<Journal>(id).data_dir(dir.0.join(id.to_string()));
+    let builder = |id: u64, dir: &TempDir| {
+        let builder = test_builder::<Journal>(id).data_dir(dir.path().join(id.to_string()));
         builder.timing(timing())
     };
     let error = |builder: Builder<Journal>| {
@@ -103,7 +104,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
                 let joiner = joiner
                     .start(Journal::default)
                     .expect("replica should start");
-                let warning = until("a warning", || {
+                let warning = until_some("a warning", || {
                     warnings
                         .try_iter()
                         .find(|text| text.contains("cannot admit replica 4"))
@@ -243,24 +244,20 @@ fn greet_as_version(version: u16, address: &str) -> String {
 
 /// Joins a replica that requires TLS, without TLS.
 fn without_certificate() -> String {
-    let dir = Dir::new("no-certificate");
+    let dir = TempDir::new().unwrap();
     let members = members(2);
-    let key = KeyPair::generate().expect("key generation should succeed");
-    let own = CertificateParams::new(["127.0.0.1".to_owned()]).expect("host name should be valid");
-    let own = CertifiedIssuer::self_signed(own, key).expect("signing should succeed");
-    std::fs::create_dir_all(&dir.0).expect("temp dir should be writable");
-    let [certificate, key] = ["own.pem", "own.key"].map(|name| dir.0.join(name));
-    std::fs::write(&certificate, own.pem()).expect("write should succeed");
-    std::fs::write(&key, own.key().serialize_pem()).expect("write should succeed");
+    let authority = Authority::new(dir.path());
+    let own = authority.issue("own");
+    let tls = Tls::from_files(own.certificate, own.key, authority.certificate());
     let replica = test_builder(1).members(members[..1].to_vec());
-    let replica = replica.tls(Tls::from_files(&certificate, &key, &certificate));
+    let replica = replica.tls(tls);
     let replica = replica
-        .data_dir(dir.0.join("1"))
+        .data_dir(dir.path().join("1"))
         .start(Journal::default)
         .and_then(await_start);
     let replica = replica.expect("replica should start");
     outcome(replica.read(|_| ())).expect("read should succeed");
-    let joiner = test_builder(2).data_dir(dir.0.join("2"));
+    let joiner = test_builder(2).data_dir(dir.path().join("2"));
     let joiner = joiner.join([&members[0].1]).address(&members[1].1);
     let joiner = joiner
         .start(Journal::default)

@@ -15,9 +15,8 @@ use littleraft::{Builder, Context, Replica, StateMachine};
 use littleraft_core::{Codec, SnapshotMeta};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{
-    Dir, VirtualTime, outcome, short_timing, stop, test_builder, test_config, until,
-};
+use crate::common::hosts::Hosts;
+use crate::common::{outcome, short_timing, stop, test_config, until_some};
 
 #[derive(Default, Serialize, Deserialize)]
 struct App {
@@ -70,15 +69,12 @@ impl StateMachine for App {
     }
 }
 
-fn builder(dir: &Dir) -> Builder<App> {
-    test_builder(1)
-        .members([(1, "one")])
-        .data_dir(&dir.0)
-        .timing(short_timing())
+fn builder(hosts: &Hosts) -> Builder<App> {
+    hosts.initial(1, 1).timing(short_timing())
 }
 
-fn start(dir: &Dir) -> Replica<App> {
-    builder(dir).start(App::default).unwrap()
+fn start(hosts: &Hosts) -> Replica<App> {
+    builder(hosts).start(App::default).unwrap()
 }
 
 #[test]
@@ -94,9 +90,8 @@ fn snapshot_excludes_later_changes_of_shared_data() {
 
 #[test]
 fn panic_in_a_read_only_callback_fails_only_its_request() {
-    let _time = VirtualTime::start();
-    let dir = Dir::new("query-panic");
-    let builder = builder(&dir).config(test_config(|config| {
+    let hosts = Hosts::new();
+    let builder = builder(&hosts).config(test_config(|config| {
         config.digest_interval = Duration::from_millis(20)
     }));
     let replica = builder.start(App::default).unwrap();
@@ -115,28 +110,26 @@ fn panic_in_a_read_only_callback_fails_only_its_request() {
 
 #[test]
 fn panic_in_a_timer_names_its_entry() {
-    let _time = VirtualTime::start();
-    let dir = Dir::new("timer-panic");
-    let replica = start(&dir);
+    let hosts = Hosts::new();
+    let replica = start(&hosts);
     let set = replica.propose_with(Command::SetTimer { panics: true }, ProposeOptions::new());
     let set = outcome(set).unwrap();
-    let reason = until("the replica stops", || replica.status().stopped);
+    let reason = until_some("the replica stops", || replica.status().stopped);
     assert!(
         matches!(reason, StopReason::Command { index, .. } if index > set.index),
         "{reason}"
     );
     stop([replica]);
 
-    let replica = start(&dir);
-    let again = until("the replica stops again", || replica.status().stopped);
+    let replica = start(&hosts);
+    let again = until_some("the replica stops again", || replica.status().stopped);
     assert_eq!(again, reason);
 }
 
 #[test]
 fn failing_snapshots_appear_in_the_status() {
-    let _time = VirtualTime::start();
-    let dir = Dir::new("snapshot-status");
-    let replica = start(&dir);
+    let hosts = Hosts::new();
+    let replica = start(&hosts);
     for breaks in [true, false] {
         outcome(replica.propose(Command::BreakSnapshots(breaks))).unwrap();
         assert_eq!(outcome(replica.take_snapshot()).is_err(), breaks);
@@ -147,9 +140,8 @@ fn failing_snapshots_appear_in_the_status() {
 
 #[test]
 fn retry_with_another_encoding_is_reported_as_applied() {
-    let _time = VirtualTime::start();
-    let dir = Dir::new("retry-encoding");
-    let replica = start(&dir);
+    let hosts = Hosts::new();
+    let replica = start(&hosts);
     let options = ProposeOptions::new().request_id(
         outcome(replica.register_session())
             .unwrap()

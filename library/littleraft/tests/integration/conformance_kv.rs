@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::{self, Handle, Runtime};
 
 use self::transport::Http;
-use crate::common::{Journal, TIMEOUT, members, test_config, until};
+use crate::common::{Journal, TIMEOUT, members, test_config, until_some};
 
 /// The transport together with the application's HTTP server, which outlives it.
 struct Service {
@@ -105,7 +105,7 @@ fn example_transport_reports_crashed_and_unreachable_peers() {
     drop(processes.remove(leader.0 as usize - 1));
     assert_eq!(crashes.recv_timeout(TIMEOUT), Ok(leader));
     let survivor = &replicas[leader.0 as usize % 3];
-    until("the report of an unreachable peer", || {
+    until_some("the report of an unreachable peer", || {
         survivor.status().disconnected.get(&leader).cloned()
     });
 }

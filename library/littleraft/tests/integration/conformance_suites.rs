@@ -12,9 +12,6 @@ use littleraft_testing::Violation;
 
 use crate::common::{Journal, members};
 
-#[path = "conformance_kv.rs"]
-mod kv;
-
 #[test]
 fn built_in_implementations_pass() {
     let hub = MemoryCluster::new();

@@ -5,9 +5,10 @@ use std::path::Path;
 
 use littleraft::error::{StartError, StorageError};
 use littleraft_tools::recover::inspect_cluster;
+use tempfile::TempDir;
 
 use crate::common::hosts::{FIRST, Hosts, propose};
-use crate::common::{Dir, stop, until};
+use crate::common::{stop, until_some};
 
 const FIRST_SEGMENT: &str = "0000000000000001.wal";
 
@@ -31,19 +32,18 @@ fn zeroed_log_tail_is_detected_after_a_crash_under_load() {
     let hosts = Hosts::new();
     let replica = hosts.start(hosts.initial(1, 1));
     propose(&replica, FIRST);
-    until("a checkpoint covers the first command", || {
+    until_some("a checkpoint covers the first command", || {
         propose(&replica, "one more");
-        let copy = Dir::new("zeroed-copy");
-        fs::create_dir(&copy.0).expect("creates");
-        let copy_file = |name: &str| fs::copy(hosts.data(1).join(name), copy.0.join(name));
+        let copy = TempDir::new().unwrap();
+        let copy_file = |name: &str| fs::copy(hosts.data(1).join(name), copy.path().join(name));
         // Copy the manifest first, so that the copied segments are at least as recent as the copied
         // manifest.
         for name in ["manifest", "identity", FIRST_SEGMENT] {
             copy_file(name).expect("copies");
         }
         let _may_not_exist_yet = copy_file("0000000000000002.wal");
-        zero_from_first_command(&copy.0.join(FIRST_SEGMENT));
-        let error = inspect_cluster(&copy.0).err()?;
+        zero_from_first_command(&copy.path().join(FIRST_SEGMENT));
+        let error = inspect_cluster(copy.path()).err()?;
         error.to_string().contains("synced up to").then_some(())
     });
 }
@@ -60,7 +60,9 @@ fn zero_from_first_command(path: &Path) {
 #[cfg(unix)]
 #[test]
 fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
-    use std::{io, os::unix::fs::symlink, process::Command};
+    use std::io;
+    use std::os::unix::fs::symlink;
+    use std::process::Command;
 
     use littleraft::error::StopReason;
 
@@ -79,12 +81,11 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
         },
     ];
     let _time = VirtualTime::start();
-    let dir = Dir::new("lost-directory");
-    fs::create_dir(&dir.0).expect("creates");
-    fs::create_dir(dir.0.join("target")).expect("creates");
-    symlink("target", dir.0.join("2")).expect("links");
+    let dir = TempDir::new().unwrap();
+    fs::create_dir(dir.path().join("target")).expect("creates");
+    symlink("target", dir.path().join("2")).expect("links");
     for (number, fault) in faults.into_iter().enumerate() {
-        let data = dir.0.join(number.to_string());
+        let data = dir.path().join(number.to_string());
         let builder = test_builder(1).members(members(1)).timing(timing());
         let replica = builder
             .data_dir(&data)
@@ -93,7 +94,7 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
         let replica = replica.expect("starts");
         assert_eq!(outcome(replica.propose(FIRST.into())), Ok(1));
         fault(&data, &data.with_extension("other")).expect("fault injection should succeed");
-        let reason = until("the replica stops", || replica.status().stopped);
+        let reason = until_some("the replica stops", || replica.status().stopped);
         assert!(matches!(reason, StopReason::Corrupt(_)), "{reason}");
         stop([replica]);
     }
@@ -107,7 +108,7 @@ fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
     use littleraft::internal::Storage;
     use littleraft_core::{Identity, Write};
 
-    let dir = Dir::new("failed-write");
+    let dir = TempDir::new().unwrap();
     let identity = Identity {
         cluster: 1,
         replica: 1.into(),
@@ -115,8 +116,8 @@ fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
     };
     let disk = std::sync::Arc::new(RealDisk);
     let mut storage =
-        Storage::open(disk, &dir.0.join("log"), Default::default(), &identity).expect("opens");
-    fs::remove_dir_all(&dir.0).expect("deletes");
+        Storage::open(disk, &dir.path().join("log"), Default::default(), &identity).expect("opens");
+    fs::remove_dir_all(dir.path()).expect("deletes");
     // The maintenance after the write fails to create the next segment.
     let write = Write {
         number: 1,

@@ -7,12 +7,13 @@ use littleraft::disk::{Disk, MemoryDisk};
 use littleraft::error::{StartError, StorageError};
 use littleraft::raw::RawStateMachine;
 use littleraft::transport::MemoryCluster;
+use littleraft_test_support::{FaultyDisk, Watchdog};
+use tempfile::TempDir;
 
 use crate::common::durable::{self, Counter};
-use crate::common::faulty_disk::FaultyDisk;
 use crate::common::hosts::{FIRST, await_healthy, commands};
 use crate::common::{
-    Dir, Journal, Journals, VirtualTime, Watchdog, await_entry, outcome, stop, test_builder, timing,
+    Journal, Journals, VirtualTime, await_entry, outcome, stop, test_builder, timing,
 };
 
 fn alone<M: RawStateMachine>(disk: impl Disk) -> Builder<M> {
@@ -33,7 +34,7 @@ fn replica_restarts_on_a_memory_disk_without_real_files() {
 
 #[test]
 fn stopped_replica_closes_its_files() {
-    let _watchdog = Watchdog::new();
+    let _watchdog = Watchdog::start();
     let disk = FaultyDisk::in_memory();
     // Only on threads could the result of `stop` overtake the workers.
     let builder = alone(disk.clone()).cluster(MemoryCluster::new().link(1));
@@ -90,21 +91,21 @@ fn in_memory_state_machine_is_repaired() {
 #[test]
 fn durable_state_machine_is_not_repaired() {
     let _time = VirtualTime::start();
-    let dir = Dir::new("custom-disk");
+    let dir = TempDir::new().unwrap();
     let disk = MemoryDisk::new();
     let start = |id: u64| {
         test_builder(id)
             .members([(1, "1"), (2, "2"), (3, "3")])
             .timing(timing())
-            .data_dir(dir.0.join(id.to_string()))
+            .data_dir(dir.path().join(id.to_string()))
             .disk(disk.clone())
             .start_durable(|_| Ok(Counter::open(&durable::Disk::default())))
     };
     let [_first, _second, third] = [1, 2, 3].map(|id| start(id).unwrap());
     await_entry(&third);
     stop([third]);
-    let manifest = dir.0.join("3/manifest");
-    assert!(dir.0.join("3/state").is_dir() && !manifest.exists());
+    let manifest = dir.path().join("3/manifest");
+    assert!(dir.path().join("3/state").is_dir() && !manifest.exists());
     disk.replace_file(&manifest, b"corrupt").unwrap();
     let started = start(3);
     assert!(

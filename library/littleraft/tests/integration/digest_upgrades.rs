@@ -10,7 +10,7 @@ use littleraft::{Builder, Context, Replica, StateMachine};
 use serde::{Deserialize, Serialize};
 
 use crate::common::hosts::{Hosts, read};
-use crate::common::{outcome, stop, test_config, until};
+use crate::common::{outcome, stop, test_config, until_some};
 
 const OLD: u64 = 1 << 32;
 const NEW: u64 = 2 << 32;
@@ -80,7 +80,7 @@ impl Cluster {
 
 /// Waits for a result of a comparison. Comparisons are only repeated while the state changes.
 fn write_until<T>(through: &Replica<Counter>, mut result: impl FnMut() -> Option<T>) -> T {
-    until("the digests are compared", || {
+    until_some("the digests are compared", || {
         outcome(through.propose(())).unwrap();
         result()
     })

@@ -3,16 +3,16 @@
 
 use std::io::{self, Read};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use littleraft::disk::MemoryDisk;
 use littleraft::error::StopReason;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
-use littleraft::status::{Campaign, Event, RaftEvent, State};
+use littleraft::status::{Campaign, Event, RaftEvent};
 use littleraft::{Context, Replica};
 
-use crate::common::{VirtualTime, outcome, test_builder, test_config, timing, until};
+use crate::common::hosts::{Hosts, await_status, await_stop, find_leader};
+use crate::common::{outcome, prepared, test_config, until};
 
 /// A state machine that sums the lengths of its commands. The sum is shared with the test, which
 /// can corrupt it.
@@ -47,106 +47,57 @@ impl RawStateMachine for Sum {
     }
 }
 
-struct Sums {
-    replicas: Vec<Replica<Sum>>,
-    states: Vec<Arc<AtomicU64>>,
-    /// The number of leadership transfers.
-    transfers: Arc<AtomicU64>,
-    _time: VirtualTime,
+/// Proposes an empty command to trigger a comparison, because digests are compared only after new
+/// commands have been applied.
+fn trigger_comparison(replica: &Replica<Sum>) {
+    outcome(replica.propose("".into())).expect("a majority should be up");
 }
 
-/// The interval between two comparisons.
-const INTERVAL: Duration = Duration::from_millis(50);
-
-impl Sums {
-    fn new(count: u64) -> Self {
-        let time = VirtualTime::start();
-        let states: Vec<Arc<AtomicU64>> = (0..count).map(|_| Arc::default()).collect();
-        let transfers = Arc::<AtomicU64>::default();
-        let replicas = (1..=count).zip(&states).map(|(id, state)| {
-            let transfers = transfers.clone();
-            let hear = move |event: &Event| {
-                if let Event::Raft(RaftEvent::ElectionStarted(Campaign::Transfer(_))) = event {
-                    transfers.fetch_add(1, Ordering::SeqCst);
-                }
-            };
-            let builder = test_builder::<Sum>(id)
-                .members((1..=count).map(|id| (id, id.to_string())))
-                .timing(timing())
-                .disk(MemoryDisk::new())
-                .observer(hear)
-                .config(test_config(|config| {
-                    config.digest_interval = INTERVAL;
-                    config.stop_on_divergence = true;
-                }));
-            builder
-                .start(crate::common::prepared(Sum(state.clone())))
-                .expect("replica should start")
-        });
-        Self {
-            replicas: replicas.collect(),
-            states,
-            transfers,
-            _time: time,
-        }
-    }
-
-    /// Returns the leader's position in the list.
-    fn leader(&self) -> usize {
-        until("a leader", || {
-            let leads = |replica: &Replica<Sum>| replica.status().state == State::Leader;
-            self.replicas.iter().position(leads)
-        })
-    }
-
-    /// Proposes an empty command to trigger a comparison, because digests are compared only after
-    /// new commands have been applied.
-    fn write_nothing(&self, at: usize) {
-        outcome(self.replicas[at].propose("".into())).expect("a majority should be up");
-    }
-
-    fn flip_a_bit(&self, at: usize) {
-        self.states[at].fetch_xor(1 << 40, Ordering::SeqCst);
-    }
-
-    /// Waits for this replica's next matching digest, and returns its index.
-    fn compare(&self, at: usize) -> u64 {
-        let replica = &self.replicas[at];
-        let before = replica.status().last_matching_digest;
-        self.write_nothing(at);
-        until("the states are compared", || {
-            let matching = replica.status().last_matching_digest;
-            (matching > before).then_some(matching)
-        })
-    }
+/// Waits for the replica's next matching digest.
+fn compare(replica: &Replica<Sum>) {
+    let before = replica.status().last_matching_digest;
+    trigger_comparison(replica);
+    await_status(replica, |status| status.last_matching_digest > before);
 }
 
 #[test]
 fn flipped_bit_stops_leader() {
-    let cluster = Sums::new(3);
-    let leader = cluster.leader();
-    let answer = cluster.replicas[leader].propose(Bytes::from_static(b"three"));
-    assert_eq!(outcome(answer), Ok(5));
-    (0..3).for_each(|at| _ = cluster.compare(at));
-    cluster.flip_a_bit(leader);
-    cluster.write_nothing((leader + 1) % 3);
-    let reason = until("the divergence is detected", || {
-        cluster.replicas[leader].status().stopped
+    let hosts = Hosts::new();
+    let states = [(); 3].map(|()| Arc::<AtomicU64>::default());
+    let has_transferred = Arc::new(AtomicBool::new(false));
+    let replicas = [1, 2, 3].map(|id| {
+        let has_transferred = has_transferred.clone();
+        let observer = move |event: &Event| {
+            if let Event::Raft(RaftEvent::ElectionStarted(Campaign::Transfer(_))) = event {
+                has_transferred.store(true, Ordering::SeqCst);
+            }
+        };
+        let config = test_config(|config| {
+            config.digest_interval = Duration::from_millis(50);
+            config.stop_on_divergence = true;
+        });
+        let machine = prepared(Sum(states[id as usize - 1].clone()));
+        let builder = hosts.initial(id, 3).observer(observer).config(config);
+        hosts.track(builder.start(machine).unwrap())
     });
+    let index = find_leader(&replicas);
+    let leader = &replicas[index];
+    let other = &replicas[(index + 1) % 3];
+    assert_eq!(outcome(leader.propose("three".into())), Ok(5));
+    replicas.iter().for_each(compare);
+
+    states[index].fetch_xor(1 << 40, Ordering::SeqCst);
+    trigger_comparison(other);
+    let reason = await_stop(leader);
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
     assert!(reason.to_string().contains("diverged from the majority"));
+
     // A diverged leader transfers leadership before it stops.
-    let has_handed_over = || cluster.transfers.load(Ordering::SeqCst) > 0;
-    until("a successor", || has_handed_over().then_some(()));
+    until("a transfer", || has_transferred.load(Ordering::SeqCst));
     // The other replicas are intact and continue.
-    let other = (leader + 1) % 3;
-    until("an intact replica is the leader", || {
-        let new = cluster.replicas[other].status().leader?;
-        (new != cluster.replicas[leader].status().id).then_some(())
+    await_status(other, |status| {
+        status.leader.is_some_and(|new| new != leader.id())
     });
-    assert_eq!(
-        outcome(cluster.replicas[other].propose("more".into())),
-        Ok(9)
-    );
-    cluster.compare(other);
+    assert_eq!(outcome(other.propose("more".into())), Ok(9));
+    compare(other);
 }

@@ -1,66 +1,51 @@
 //! Clusters on real disks.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use littleraft::config::Timing;
 use littleraft::error::{ProposeError, StartError, UnknownCause};
 use littleraft::status::State;
-use littleraft::{Builder, Replica};
 use littleraft_tools::recover::inspect_cluster;
+use tempfile::TempDir;
 
+use crate::common::hosts::Hosts;
 use crate::common::{
-    Dir, Journal, VirtualTime, Watchdog, await_entry, await_start, members, outcome, stop,
-    test_builder, test_config, timing, until,
+    Journal, await_entry, await_start, outcome, prepared, read_commands, stop, test_builder,
+    test_config, until_some,
 };
-
-fn builder(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<Journal> {
-    test_builder::<Journal>(id)
-        .members(members.to_vec())
-        .data_dir(dir.join(id.to_string()))
-        .timing(timing())
-}
-
-fn start(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
-    builder(id, members, dir)
-        .start(Journal::default)
-        .expect("replica should start")
-}
-
-fn commands(replica: &Replica<Journal>) -> Vec<String> {
-    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
-}
 
 #[test]
 fn three_replicas_agree_and_survive_restart() {
-    let _time = VirtualTime::start();
-    let dir = Dir::new("agree");
-    let members = members(3);
+    let hosts = Hosts::new();
     let expected: Vec<String> = (0..50).map(|i| format!("command {i}")).collect();
     {
-        let cluster: Vec<_> = (1..=3).map(|id| start(id, &members, &dir.0)).collect();
+        let cluster: Vec<_> = (1..=3)
+            .map(|id| hosts.start(hosts.initial(id, 3)))
+            .collect();
         for (i, command) in expected.iter().enumerate() {
             let applied = outcome(cluster[i % 3].propose(command.clone().into()));
             assert_eq!(applied, Ok(i + 1));
         }
         for replica in &cluster {
-            assert_eq!(commands(replica), expected);
+            assert_eq!(read_commands(replica), expected);
         }
         stop(cluster);
     }
-    let cluster: Vec<_> = (1..=3).map(|id| start(id, &members, &dir.0)).collect();
+    let cluster: Vec<_> = (1..=3)
+        .map(|id| hosts.start(hosts.initial(id, 3)))
+        .collect();
     for replica in &cluster {
-        assert_eq!(commands(replica), expected);
+        assert_eq!(read_commands(replica), expected);
     }
 }
 
 #[test]
 fn restart_restores_snapshot_and_replays_log() {
-    let _time = VirtualTime::start();
-    let dir = Dir::new("snapshot");
-    let members = members(1);
+    let hosts = Hosts::new();
     let start = || {
-        builder(1, &members, &dir.0)
+        hosts
+            .initial(1, 1)
             .config(test_config(|config| config.snapshot_entries = 20))
             .start(Journal::default)
             .and_then(await_start)
@@ -70,8 +55,8 @@ fn restart_restores_snapshot_and_replays_log() {
     for i in 0..110 {
         assert_eq!(outcome(replica.propose(format!("{i}").into())), Ok(i + 1));
     }
-    let snapshots = dir.0.join("1").join("snapshots");
-    until("two snapshots", || {
+    let snapshots = hosts.data(1).join("snapshots");
+    until_some("two snapshots", || {
         let files = std::fs::read_dir(&snapshots).ok()?;
         (files.count() == 2).then_some(())
     });
@@ -79,19 +64,6 @@ fn restart_restores_snapshot_and_replays_log() {
     let replica = start();
     let restored = outcome(replica.read(|journal| (journal.commands.len(), journal.restored)));
     assert_eq!(restored, Ok((110, 1)));
-}
-
-/// Returns the snapshot files of replica 1 in `dir`, oldest first. Each file is named after the
-/// position of its snapshot.
-fn snapshots(dir: &Path) -> Vec<PathBuf> {
-    let files =
-        std::fs::read_dir(dir.join("1").join("snapshots")).expect("directory should be readable");
-    let files = files.map(|file| file.expect("directory should be readable").path());
-    let mut files: Vec<PathBuf> = files
-        .filter(|file| file.extension() == Some("snapshot".as_ref()))
-        .collect();
-    files.sort();
-    files
 }
 
 fn flip_a_byte(path: &Path) {
@@ -103,11 +75,10 @@ fn flip_a_byte(path: &Path) {
 
 #[test]
 fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
-    let _time = VirtualTime::start();
-    let dir = Dir::new("damaged-snapshot");
-    let members = members(1);
+    let hosts = Hosts::new();
     let start = || {
-        builder(1, &members, &dir.0)
+        hosts
+            .initial(1, 1)
             .config(test_config(|config| config.snapshot_entries = 20))
             .start(Journal::default)
             .and_then(await_start)
@@ -115,26 +86,26 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
     let replica = start().expect("replica should start");
     let mut count = 0;
     // By the third snapshot, the log has been compacted up to one of the earlier snapshots.
-    until("three snapshots", || {
+    until_some("three snapshots", || {
         count += 1;
         assert_eq!(
             outcome(replica.propose(format!("{count}").into())),
             Ok(count)
         );
-        let first = snapshots(&dir.0).first().cloned()?;
+        let first = hosts.snapshots(1).first().cloned()?;
         let index = first.file_name()?.to_str()?.split('-').next()?;
         (u64::from_str_radix(index, 16).ok()? > 30).then_some(())
     });
     stop([replica]);
     let expected: Vec<String> = (1..=count).map(|number| number.to_string()).collect();
 
-    let newest = snapshots(&dir.0).pop().expect("a snapshot should exist");
+    let newest = hosts.snapshots(1).pop().expect("a snapshot should exist");
     flip_a_byte(&newest);
     let replica = start().expect("the older snapshot and the log should suffice");
-    assert_eq!(commands(&replica), expected);
+    assert_eq!(read_commands(&replica), expected);
     stop([replica]);
 
-    let all = snapshots(&dir.0);
+    let all = hosts.snapshots(1);
     all.iter().for_each(|path| flip_a_byte(path));
     let before: Vec<Vec<u8>> = all
         .iter()
@@ -157,12 +128,12 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
         flip_a_byte(path);
     }
     let replica = start().expect("replica should start with intact snapshots");
-    assert_eq!(commands(&replica), expected);
+    assert_eq!(read_commands(&replica), expected);
     stop([replica]);
 
     // The snapshot at the start of the log may already have been deleted, in which case the error
     // lists only the remaining snapshots.
-    let mut all = snapshots(&dir.0);
+    let mut all = hosts.snapshots(1);
     let newest = all.pop().expect("a snapshot should exist");
     all.iter()
         .for_each(|path| std::fs::remove_file(path).expect("file should be removable"));
@@ -178,22 +149,23 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
 /// replica's data.
 #[test]
 fn foreign_snapshot_is_rejected_without_data_loss() {
-    let _time = VirtualTime::start();
-    let dirs = [Dir::new("group-a"), Dir::new("group-b")];
-    let start = |cluster: &Dir, members: &[(u64, String)]| {
-        let builder = builder(1, members, &cluster.0)
+    let hosts = Hosts::new();
+    // Each host runs replica 1 of another cluster.
+    let start = |host| {
+        let builder = hosts
+            .on(host, 1)
+            .members([(1, hosts.address(host))])
             .config(test_config(|config| config.snapshot_entries = 20));
         builder.start(Journal::default).and_then(await_start)
     };
-    let ours = members(1);
-    let theirs = [(1, "127.0.0.1:8001".to_owned())];
-    let replica = start(&dirs[0], &ours).expect("replica should start");
+
+    let replica = start(1).expect("replica should start");
     let acknowledged: Vec<String> = (0..15).map(|number| format!("a {number}")).collect();
     for command in &acknowledged {
         outcome(replica.propose(command.clone().into())).expect("proposal should succeed");
     }
     stop([replica]);
-    let replica = start(&dirs[1], &theirs).expect("replica should start");
+    let replica = start(2).expect("replica should start");
     for number in 0..50 {
         outcome(replica.propose(format!("b {number}").into())).expect("proposal should succeed");
     }
@@ -201,32 +173,26 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
     outcome(replica.take_snapshot()).expect("snapshot should succeed");
     stop([replica]);
 
-    let foreign = snapshots(&dirs[1].0)
-        .pop()
-        .expect("a snapshot should exist");
+    let foreign = hosts.snapshots(2).pop().expect("a snapshot should exist");
     let name = foreign.file_name().expect("path should have a file name");
-    let misplaced = dirs[0].0.join("1").join("snapshots").join(name);
+    let misplaced = hosts.data(1).join("snapshots").join(name);
     std::fs::copy(&foreign, &misplaced).expect("copy should succeed");
-    let rejected = start(&dirs[0], &ours)
-        .map(drop)
-        .expect_err("start should fail");
-    let looked_at = inspect_cluster(dirs[0].0.join("1")).expect_err("inspection should fail");
+    let rejected = start(1).map(drop).expect_err("start should fail");
+    let looked_at = inspect_cluster(hosts.data(1)).expect_err("inspection should fail");
     for said in [rejected.to_string(), looked_at.to_string()] {
         let file = misplaced.to_str().expect("ASCII");
         assert!(said.contains(&format!("{file} belongs to data directory ")));
         assert!(said.contains("move it out of this directory"), "{said}");
     }
     std::fs::remove_file(&misplaced).expect("file should be removable");
-    let replica = start(&dirs[0], &ours).expect("replica should start");
-    assert_eq!(commands(&replica), acknowledged);
+    let replica = start(1).expect("replica should start");
+    assert_eq!(read_commands(&replica), acknowledged);
 }
 
 #[test]
 fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
-    let _time = VirtualTime::start();
-    let dir = Dir::new("panic");
-    let members = members(1);
-    let builder = || builder(1, &members, &dir.0);
+    let hosts = Hosts::new();
+    let builder = || hosts.initial(1, 1);
     let start = || {
         builder()
             .start(Journal::default)
@@ -238,7 +204,7 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     assert_eq!(outcome(replica.propose("two".into())), Ok(2));
     let panics = outcome(replica.propose("panic".into()));
     assert_eq!(panics, Err(ProposeError::Unknown(UnknownCause::Stopped)));
-    let reason = until("the replica stops", || replica.status().stopped);
+    let reason = until_some("the replica stops", || replica.status().stopped);
     assert!(reason.is_failure());
     let text = "the state machine panicked at entry 4: injected panic; restart with a corrected \
                 binary, or restore the cluster to a point before that entry";
@@ -246,7 +212,7 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     stop([replica]);
     // The command is still in the log, so the state machine panics again after a restart.
     let replica = start();
-    let reason = until("the replica stops again", || replica.status().stopped);
+    let reason = until_some("the replica stops again", || replica.status().stopped);
     assert_eq!(reason.to_string(), text);
     stop([replica]);
     let mended = Journal {
@@ -254,15 +220,15 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
         ..Journal::default()
     };
     let replica = builder()
-        .start(crate::common::prepared(mended))
+        .start(prepared(mended))
         .expect("replica should start");
-    assert_eq!(commands(&replica), ["one", "two", "panic"]);
+    assert_eq!(read_commands(&replica), ["one", "two", "panic"]);
 }
 
 #[test]
 fn invalid_settings_are_rejected_before_creating_directory() {
-    let dir = Dir::new("settings");
-    let place = dir.0.join("1");
+    let dir = TempDir::new().unwrap();
+    let place = dir.path().join("1");
     let of = |members: &[(u64, &str)]| {
         let members: Vec<(u64, String)> = members
             .iter()
@@ -325,18 +291,18 @@ fn invalid_settings_are_rejected_before_creating_directory() {
 
 #[test]
 fn directory_or_port_in_use_is_reported() {
-    let _watchdog = Watchdog::new();
-    let dir = Dir::new("refused");
-    let members = members(1);
-    let first = start(1, &members, &dir.0);
-    let again = builder(1, &members, &dir.0)
+    let hosts = Hosts::tcp();
+    let first = hosts.start(hosts.initial(1, 1));
+    let again = hosts
+        .initial(1, 1)
         .listen("127.0.0.1:0")
         .start(Journal::default)
         .and_then(await_start);
     let error = again.expect_err("directory should be locked").to_string();
     assert!(error.contains("in use by another"), "{error}");
-    let elsewhere = Dir::new("elsewhere");
-    let again = builder(1, &members, &elsewhere.0)
+    let again = hosts
+        .initial(1, 1)
+        .data_dir(hosts.data(2))
         .start(Journal::default)
         .and_then(await_start);
     let error = again.expect_err("port should be in use");
@@ -347,18 +313,16 @@ fn directory_or_port_in_use_is_reported() {
     assert!(error.to_string().contains("in use"), "{error}");
     stop([first]);
     assert_eq!(
-        outcome(start(1, &members, &dir.0).propose("free".into())),
+        outcome(hosts.start(hosts.initial(1, 1)).propose("free".into())),
         Ok(1)
     );
 }
 
 #[test]
 fn cluster_survives_leader_failure() {
-    let _time = VirtualTime::start();
-    let dir = Dir::new("failover");
-    let members = members(3);
+    let hosts = Hosts::new();
     let mut cluster: Vec<_> = (1..=3)
-        .map(|id| Some(start(id, &members, &dir.0)))
+        .map(|id| Some(hosts.start(hosts.initial(id, 3))))
         .collect();
     assert_eq!(
         outcome(
@@ -370,7 +334,7 @@ fn cluster_survives_leader_failure() {
         Ok(1)
     );
     cluster.iter().flatten().for_each(await_entry);
-    let leader = until("a leader", || {
+    let leader = until_some("a leader", || {
         cluster.iter().position(|replica| {
             let replica = replica.as_ref().expect("replica should be running");
             replica.status().state == State::Leader
@@ -384,12 +348,12 @@ fn cluster_survives_leader_failure() {
         .expect("replica should be running");
     // A proposal that is forwarded to a failed leader has an unknown outcome, so wait for the next
     // leader.
-    until("another leader", || {
+    until_some("another leader", || {
         let leads = other.status().leader?;
         (leads.0 != leader as u64 + 1).then_some(())
     });
     assert_eq!(outcome(other.propose("b".into())), Ok(2));
-    cluster[leader] = Some(start(leader as u64 + 1, &members, &dir.0));
+    cluster[leader] = Some(hosts.start(hosts.initial(leader as u64 + 1, 3)));
     let back = cluster[leader].as_ref().expect("replica should be running");
-    assert_eq!(commands(back), ["a", "b"]);
+    assert_eq!(read_commands(back), ["a", "b"]);
 }

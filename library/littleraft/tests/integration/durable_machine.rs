@@ -7,11 +7,14 @@ use littleraft::Replica;
 use littleraft::disk::{MemoryDisk, RealDisk};
 use littleraft::error::{StartError, StorageError};
 use littleraft::status::State;
+use littleraft_test_support::copy_dir;
+use tempfile::TempDir;
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::log::{is_compacted, offline_log};
 use crate::common::{
-    Dir, VirtualTime, await_entry, outcome, stop, test_builder, test_config, timing, until,
+    VirtualTime, await_entry, outcome, prepared, stop, test_builder, test_config, timing, until,
+    until_some,
 };
 
 #[test]
@@ -28,7 +31,7 @@ fn durable_state_machine_applies_once_and_serves_snapshots() {
                 config.cache_bytes = 1 << 20;
             }))
             .disk(logs[id as usize - 1].clone())
-            .start_any(crate::common::prepared(Counter {
+            .start_any(prepared(Counter {
                 padding: 1_500_000,
                 ..Counter::open(&disks[id as usize - 1])
             }))
@@ -37,7 +40,7 @@ fn durable_state_machine_applies_once_and_serves_snapshots() {
     let [first, second, third] = [1, 2, 3].map(start);
     [&first, &second, &third].into_iter().for_each(await_entry);
     stop([third]);
-    let leader = until("a leader", || {
+    let leader = until_some("a leader", || {
         let leads = |replica: &&Replica<Counter>| replica.status().state == State::Leader;
         [&first, &second].into_iter().find(leads)
     });
@@ -49,7 +52,7 @@ fn durable_state_machine_applies_once_and_serves_snapshots() {
             total += 1;
             assert_eq!(outcome(first.propose("+1".into())), Ok(total));
         }
-        is_compacted(leader, 1).then_some(())
+        is_compacted(leader, 1)
     });
     let third = start(3);
     let seen = outcome(third.read(|counter| (counter.count, counter.applied_here)));
@@ -91,15 +94,16 @@ fn durable_state_machine_applies_once_and_serves_snapshots() {
 #[test]
 fn durable_state_machine_restarts_after_compaction() {
     let _time = VirtualTime::start();
-    let dir = Dir::new("durable-cut");
+    let dir = TempDir::new().unwrap();
+    let data_dir = dir.path().join("data");
     let disk = Disk::default();
     let start = || {
         test_builder::<Counter>(1)
             .members([(1, "")])
             .timing(timing())
             .config(test_config(|config| config.retained_bytes = Some(1 << 20)))
-            .data_dir(&dir.0)
-            .start_any(crate::common::prepared(Counter::open(&disk)))
+            .data_dir(&data_dir)
+            .start_any(prepared(Counter::open(&disk)))
             .expect("replica should start")
     };
     let replica = start();
@@ -114,7 +118,7 @@ fn durable_state_machine_restarts_after_compaction() {
     assert_eq!(outcome(replica.propose("+1".into())), Ok(51));
     stop([replica]);
 
-    let log = offline_log(RealDisk, &dir.0);
+    let log = offline_log(RealDisk, &data_dir);
     assert!(
         log.restored().base.position.index > 1,
         "the log was not compacted"
@@ -132,16 +136,14 @@ fn durable_state_machine_respects_retained_bytes() {
         .timing(timing())
         .config(test_config(|config| config.retained_bytes = Some(1 << 20)))
         .disk(MemoryDisk::new())
-        .start_any(crate::common::prepared(Counter::open(&Disk::default())))
+        .start_any(prepared(Counter::open(&Disk::default())))
         .expect("replica should start");
     let command = vec![0; 100 << 10];
     for total in 1..=50 {
         assert_eq!(outcome(replica.propose(command.clone().into())), Ok(total));
     }
     let last = replica.status().last_index;
-    until("the log is compacted", || {
-        is_compacted(&replica, last - 32).then_some(())
-    });
+    until("the log is compacted", || is_compacted(&replica, last - 32));
     let is_retained = |index| !is_compacted(&replica, index);
     assert!((last - 9..=last).all(is_retained));
 }
@@ -149,17 +151,17 @@ fn durable_state_machine_respects_retained_bytes() {
 #[test]
 fn state_ahead_of_its_own_log_is_corruption() {
     let _time = VirtualTime::start();
-    let dir = Dir::new("durable-ahead");
+    let dir = TempDir::new().unwrap();
     let disk = Disk::default();
-    let log = dir.0.join("log");
-    let old_log = dir.0.join("old");
+    let log = dir.path().join("log");
+    let old_log = dir.path().join("old");
     let start = |log: &Path| {
         test_builder::<Counter>(1)
             .members([(1, "")])
             .timing(timing())
             .config(test_config(|config| config.self_healing = false))
             .data_dir(log)
-            .start_any(crate::common::prepared(Counter::open(&disk)))
+            .start_any(prepared(Counter::open(&disk)))
     };
     let add_one = |total| {
         let replica = start(&log).expect("starts");
@@ -167,7 +169,7 @@ fn state_ahead_of_its_own_log_is_corruption() {
         stop([replica]);
     };
     add_one(1);
-    crate::common::copy_dir(&log, &old_log);
+    copy_dir(&log, &old_log);
     add_one(2);
 
     let error = start(&old_log)
@@ -177,7 +179,7 @@ fn state_ahead_of_its_own_log_is_corruption() {
         matches!(error, StartError::Storage(StorageError::Corrupt(_))),
         "{error}"
     );
-    let without_log = start(&dir.0.join("new"));
+    let without_log = start(&dir.path().join("new"));
     assert!(
         matches!(without_log, Err(StartError::StateWithoutLog)),
         "{without_log:?}"

@@ -8,11 +8,12 @@ use littleraft::disk::MemoryDisk;
 use littleraft::error::StopReason;
 use littleraft::membership::MemberChange;
 use littleraft::status::{Campaign, Event, RaftEvent};
+use littleraft_test_support::FaultyDisk;
 
-use crate::common::faulty_disk::FaultyDisk;
+use crate::common::hosts::Hosts;
 use crate::common::{
-    Dir, Journal, VirtualTime, Watchdog, await_start, members, outcome, stop, test_builder, timing,
-    until,
+    Journal, TIMEOUT, VirtualTime, await_start, members, outcome, stop, test_builder, timing,
+    until, until_some,
 };
 
 /// All observed events, each with the id of its replica.
@@ -37,7 +38,7 @@ impl EventLog {
 
     /// Waits until any replica has reported a matching event.
     fn await_any(&self, what: &str, is_it: impl Fn(u64, &Event) -> bool) {
-        until(what, || self.has(&is_it).then_some(()));
+        until(what, || self.has(&is_it));
     }
 
     fn has(&self, is_it: impl Fn(u64, &Event) -> bool) -> bool {
@@ -48,29 +49,22 @@ impl EventLog {
 
 #[test]
 fn fsyncs_round_trips_and_traffic_are_reported() {
-    let _watchdog = Watchdog::new();
-    let dir = Dir::new("events");
+    let hosts = Hosts::tcp();
     let events = EventLog::default();
-    let cluster = members(3);
-    let replicas = cluster.iter().map(|(id, _)| {
-        let builder = test_builder::<Journal>(*id)
-            .members(cluster.clone())
-            .timing(timing())
-            .data_dir(dir.0.join(id.to_string()));
-        let builder = builder.observer(events.listener(*id));
-        builder
-            .start(Journal::default)
-            .expect("replica should start")
+    let replicas = [1, 2, 3].map(|id| {
+        let builder = hosts.initial(id, 3);
+        let builder = builder.observer(events.listener(id));
+        hosts.start(builder)
     });
-    let replicas: Vec<_> = replicas.collect();
     outcome(replicas[0].propose("a".into())).expect("proposal should succeed");
     events.await_any(
         "an fsync",
         |_, event| matches!(event, Event::Synced(time) if *time > Duration::ZERO),
     );
-    events.await_any("a round trip to a follower", |by, event| {
-        matches!(event, Event::RoundTrip(to, time) if to.0 != by && *time < crate::common::TIMEOUT)
-    });
+    events.await_any(
+        "a round trip to a follower",
+        |by, event| matches!(event, Event::RoundTrip(to, time) if to.0 != by && *time < TIMEOUT),
+    );
     events.await_any(
         "sent bytes",
         |by, event| matches!(event, Event::Sent(to, bytes) if to.0 != by && *bytes > 0),
@@ -88,25 +82,17 @@ fn fsyncs_round_trips_and_traffic_are_reported() {
 /// The transport's threads also report events.
 #[test]
 fn panicking_observer_does_not_stop_replica() {
-    let _watchdog = Watchdog::new();
-    let dir = Dir::new("panics");
-    let cluster = members(3);
-    let replicas = cluster.iter().map(|(id, _)| {
-        let is_first = *id == 1;
-        let builder = test_builder::<Journal>(*id)
-            .members(cluster.clone())
-            .timing(timing())
-            .data_dir(dir.0.join(id.to_string()));
+    let hosts = Hosts::tcp();
+    let replicas = [1, 2, 3].map(|id| {
+        let is_first = id == 1;
+        let builder = hosts.initial(id, 3);
         let builder = builder.observer(move |event| {
             let is_received = matches!(event, Event::Received(..));
             assert!(!is_first || !is_received, "injected panic");
         });
-        builder
-            .start(Journal::default)
-            .expect("replica should start")
+        hosts.start(builder)
     });
-    let replicas: Vec<_> = replicas.collect();
-    until("a command is applied", || {
+    until_some("a command is applied", || {
         outcome(replicas[0].propose("a".into())).ok()
     });
     stop(replicas);
@@ -169,7 +155,7 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
 
     stop([leader]);
     events.await_from(2, "an early election", |event| matches!(event, Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(id))) if id.0 == 1));
-    until("the error in the status", || {
+    until_some("the error in the status", || {
         learner
             .status()
             .disconnected

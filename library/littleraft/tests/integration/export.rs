@@ -28,7 +28,7 @@ fn follower_exports_applied_commands_in_order() {
                 exported.push((entry.position.index, entry.payload));
             }
         }
-        (exported.len() >= expected.len()).then_some(())
+        exported.len() >= expected.len()
     });
     assert!(exported == expected);
 }

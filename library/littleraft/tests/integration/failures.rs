@@ -8,9 +8,9 @@ use littleraft::config::Timing;
 use littleraft::disk::Disk;
 use littleraft::error::{ProposeError, ReadError, StopReason, Unavailable, UnknownCause};
 use littleraft::status::{State, Status};
+use littleraft_test_support::FaultyDisk;
 
-use crate::common::faulty_disk::FaultyDisk;
-use crate::common::{Journals, outcome, test_config, timing, until};
+use crate::common::{Journals, outcome, response, test_config, timing, until, until_some};
 
 #[test]
 fn panicking_command_stops_replica_and_fails_requests() {
@@ -18,7 +18,7 @@ fn panicking_command_stops_replica_and_fails_requests() {
     test_cluster.leader();
     let before = outcome(test_cluster.at(1).propose("fine".into()));
     assert_eq!(before, Ok(1));
-    let status = until("all entries are applied", || {
+    let status = until_some("all entries are applied", || {
         let status = test_cluster.at(1).status();
         (status.applied == status.last_index).then_some(status)
     });
@@ -27,7 +27,7 @@ fn panicking_command_stops_replica_and_fails_requests() {
         outcome(pending),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
-    let reason = until("the replica stops", || test_cluster.at(1).status().stopped);
+    let reason = until_some("the replica stops", || test_cluster.at(1).status().stopped);
     let index = status.applied + 1;
     let text = "injected panic".into();
     assert_eq!(reason, StopReason::Command { index, text });
@@ -74,7 +74,7 @@ fn replica_can_be_stopped_from_inside_read() {
     let replica = test_cluster.at(1).clone();
     let stopping = outcome(test_cluster.at(1).read(move |_| replica.stop()));
     assert_eq!(outcome(stopping.expect("read should succeed")), Ok(()));
-    let reason = until("the replica stops", || test_cluster.at(1).status().stopped);
+    let reason = until_some("the replica stops", || test_cluster.at(1).status().stopped);
     assert_eq!(reason, StopReason::Requested);
     assert_eq!(outcome(test_cluster.at(1).stop()), Ok(()), "again");
 }
@@ -117,12 +117,7 @@ fn stop_fails_pending_requests_with_accurate_outcomes() {
     test_cluster.hub.isolate(leader);
     let in_the_log = test_cluster.at(leader).propose("in the log".into());
     until("the leader steps down", || {
-        test_cluster
-            .at(leader)
-            .status()
-            .leader
-            .is_none()
-            .then_some(())
+        test_cluster.at(leader).status().leader.is_none()
     });
     let parked = test_cluster.at(leader).propose("parked".into());
     let read = test_cluster.at(leader).read(|_| ());
@@ -164,15 +159,15 @@ fn entry_committed_by_new_leader_gets_response() {
         let lasts = test_cluster
             .running()
             .map(|replica| replica.status().last_index);
-        (lasts.filter(|last| *last > before).count() >= 2).then_some(())
+        lasts.filter(|last| *last > before).count() >= 2
     });
     another_leader(&test_cluster, old);
     test_cluster.hub.heal();
-    assert_eq!(crate::common::response(kept), Ok(2));
+    assert_eq!(response(kept), Ok(2));
 }
 
 fn another_leader(test_cluster: &Journals, old: u64) -> u64 {
-    until("another leader", || {
+    until_some("another leader", || {
         let mut leaders = test_cluster.running().map(Replica::status);
         let is_other = |status: &Status| status.state == State::Leader && status.id.0 != old;
         leaders.find(is_other).map(|status| status.id.0)
@@ -185,14 +180,14 @@ fn full_disk_rejects_proposals_and_recovers() {
     let test_cluster = Journals::with(1, |builder| builder.disk(disk.clone()));
     let replica = test_cluster.at(1);
     assert_eq!(outcome(replica.propose("1".into())), Ok(1));
-    until("the second segment is preallocated", || {
+    until_some("the second segment is preallocated", || {
         disk.device(Path::new("little-raft-1/0000000000000002.wal"))
     });
     disk.fill();
     let mut count = outcome(replica.propose(vec![0; 1 << 20].into()))
         .expect("the entry should fit in the reserved space");
     // The log detects the full disk in the background, when it preallocates the third segment.
-    let error = until("a proposal is rejected", || {
+    let error = until_some("a proposal is rejected", || {
         let result = outcome(replica.propose("3".into()));
         count += usize::from(result.is_ok());
         result.err()
@@ -203,7 +198,7 @@ fn full_disk_rejects_proposals_and_recovers() {
         Ok(count)
     );
     disk.free_space();
-    until("proposals succeed again", || {
+    until_some("proposals succeed again", || {
         outcome(test_cluster.at(1).propose("4".into())).ok()
     });
 }
@@ -218,7 +213,7 @@ fn log_failure_stops_replica_with_reason() {
         outcome(test_cluster.at(1).propose("2".into())),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
-    let reason = until("the replica stops", || test_cluster.at(1).status().stopped);
+    let reason = until_some("the replica stops", || test_cluster.at(1).status().stopped);
     assert!(matches!(reason, StopReason::Storage(_)), "{reason}");
     assert!(reason.is_failure());
 }

@@ -19,8 +19,10 @@ use littleraft::request::{ProposeOptions, RequestId};
 use littleraft::transport::{Codec, MemoryCluster, Message};
 use littleraft::{Builder, Context};
 use littleraft_core::message::Body;
+use littleraft_test_support::Watchdog;
+use tempfile::TempDir;
 
-use crate::common::{Dir, Watchdog, outcome, response, stop, test_builder, test_config, until};
+use crate::common::{outcome, response, stop, test_builder, test_config, until};
 
 /// The state machine that wrote the data directory fixture. Like the fixture, it must never change.
 #[derive(Default)]
@@ -69,9 +71,10 @@ fn builder(dir: &Path) -> Builder<Journal> {
 /// Writes several segments, two snapshots and two terms, with commands, sessions, digests and
 /// membership changes. The file `session` has the id of the session.
 fn write_directory_fixture() {
-    let dir = Dir::new("fixture");
+    let parent = TempDir::new().unwrap();
+    let dir = parent.path().join("data");
     let start = || {
-        let builder = builder(&dir.0).config(test_config(|config| {
+        let builder = builder(&dir).config(test_config(|config| {
             config.token = "kept".into();
             config.segment_bytes = Some(4096);
             config.digest_interval = Duration::from_millis(10);
@@ -102,24 +105,23 @@ fn write_directory_fixture() {
         election: Duration::from_millis(300),
     };
     outcome(replica.set_timing(timing)).expect("changes");
-    until("a digest", || {
-        (replica.status().last_matching_digest > 60).then_some(())
-    });
+    until("a digest", || replica.status().last_matching_digest > 60);
     stop([replica]);
-    fs::write(dir.0.join("session"), session.id().to_string()).expect("writes");
-    fs::write(DIRECTORY, describe_files(&dir.0, Path::new(""))).expect("writes");
+    fs::write(dir.join("session"), session.id().to_string()).expect("writes");
+    fs::write(DIRECTORY, describe_files(&dir, Path::new(""))).expect("writes");
 }
 
 #[test]
 fn data_directory_fixture_is_readable() {
-    let _watchdog = Watchdog::new();
+    let _watchdog = Watchdog::start();
     if env::var_os("UPDATE_FIXTURES").is_some() {
         write_directory_fixture();
     }
-    let dir = Dir::new("kept");
-    write_files(&fs::read_to_string(DIRECTORY).expect("reads"), &dir.0);
-    let session = fs::read_to_string(dir.0.join("session")).expect("reads");
-    let replica = builder(&dir.0)
+    let parent = TempDir::new().unwrap();
+    let dir = parent.path().join("data");
+    write_files(&fs::read_to_string(DIRECTORY).expect("reads"), &dir);
+    let session = fs::read_to_string(dir.join("session")).expect("reads");
+    let replica = builder(&dir)
         .start(Journal::default)
         .expect("replica should start");
 

@@ -7,14 +7,13 @@ use std::time::Duration;
 use littleraft::error::{JoinError, JoinRejection, StartError, StopReason};
 use littleraft::membership::MemberChange;
 use littleraft::{Builder, Replica};
+use littleraft_test_support::copy_dir;
 
 use crate::common::hosts::{
     Hosts, await_rejection, await_status, await_voters, commands, with_token,
 };
 use crate::common::store::{Mode, Store, total};
-use crate::common::{
-    Journal, TIMEOUT, await_entry, copy_dir, outcome, stop, test_config, time, until,
-};
+use crate::common::{Journal, TIMEOUT, await_entry, outcome, stop, test_config, time, until_some};
 
 /// Bootstraps a cluster of three, with an imported total of 100.
 fn imported(hosts: &Hosts) -> [Replica<Store>; 3] {
@@ -203,7 +202,7 @@ fn diverged_importer_rejoins_after_it_is_wiped() {
         hosts.start_store(hosts.initial(id, 3).config(config))
     });
     // Each command starts a new comparison, which cancels an incomplete one, so they must be rare.
-    let reason = until("the stop", || {
+    let reason = until_some("the stop", || {
         drop(second.propose(0));
         let stopped = first.status_when(|status| status.stopped.is_some());
         time::timeout(TIMEOUT / 6, stopped)?.unwrap().stopped

@@ -11,11 +11,13 @@ use littleraft::raw::{
 };
 use littleraft::status::ApplyError;
 use littleraft::{Builder, Context, Replica};
+use tempfile::TempDir;
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::log::is_compacted;
 use crate::common::{
-    Dir, TIMEOUT, VirtualTime, outcome, stop, test_builder, test_config, time, timing, until,
+    TIMEOUT, VirtualTime, outcome, prepared, stop, test_builder, test_config, time, timing,
+    until_some,
 };
 
 #[derive(Clone, Copy, PartialEq)]
@@ -99,11 +101,13 @@ impl Host {
     fn start(&self, builder: Builder<Faulty>) -> Replica<Faulty> {
         let machine = Faulty(Counter::open(&self.disk), self.fault.clone());
         let builder = builder.timing(timing()).disk(self.log.clone());
-        builder.start_any(crate::common::prepared(machine)).unwrap()
+        builder.start_any(prepared(machine)).unwrap()
     }
 
-    fn start_alone(&self, dir: &Dir) -> Replica<Faulty> {
-        let builder = test_builder(1).members([(1, "")]).data_dir(&dir.0);
+    fn start_alone(&self, dir: &TempDir) -> Replica<Faulty> {
+        let builder = test_builder(1)
+            .members([(1, "")])
+            .data_dir(dir.path().join("data"));
         let replica = self.start(builder);
         outcome(replica.read(|_| ())).unwrap();
         replica
@@ -120,7 +124,7 @@ impl Host {
 }
 
 fn paused(replica: &Replica<Faulty>) -> ApplyError {
-    until("a pause", || {
+    until_some("a pause", || {
         assert_eq!(replica.status().stopped, None);
         replica.status().apply_error
     })
@@ -134,7 +138,7 @@ fn count(replica: &Replica<Faulty>) -> u64 {
 fn failed_command_is_retried_without_repeating_others() {
     let _time = VirtualTime::start();
     let host = Host::default();
-    let dir = Dir::new("retry-apply");
+    let dir = TempDir::new().unwrap();
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Apply, ErrorKind::Other);
     let commands = ["first", "write"].map(|command| replica.propose(command.into()));
@@ -155,7 +159,7 @@ fn failed_command_is_retried_without_repeating_others() {
 fn commit_is_retried_on_a_full_disk() {
     let _time = VirtualTime::start();
     let host = Host::default();
-    let dir = Dir::new("retry-commit");
+    let dir = TempDir::new().unwrap();
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Commit, ErrorKind::StorageFull);
     let command = replica.propose("write".into());
@@ -170,7 +174,7 @@ fn commit_is_retried_on_a_full_disk() {
 fn read_when_sees_no_uncommitted_state_during_a_pause() {
     let _time = VirtualTime::start();
     let host = Host::default();
-    let dir = Dir::new("retry-read-when");
+    let dir = TempDir::new().unwrap();
     let replica = host.start_alone(&dir);
     let wait = || replica.read_when(|machine| (machine.0.count > 0).then_some(machine.0.count));
     let before = wait();
@@ -189,7 +193,7 @@ fn read_when_sees_no_uncommitted_state_during_a_pause() {
 fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
     let _time = VirtualTime::start();
     let host = Host::default();
-    let dir = Dir::new("retry-stop");
+    let dir = TempDir::new().unwrap();
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Apply, ErrorKind::StorageFull);
     let command = replica.propose("write".into());
@@ -211,11 +215,11 @@ fn corruption_and_failed_sync_stop_the_replica() {
         (Operation::Commit, ErrorKind::Other),
     ] {
         let host = Host::default();
-        let dir = Dir::new("retry-never");
+        let dir = TempDir::new().unwrap();
         let replica = host.start_alone(&dir);
         host.fault.set(operation, kind);
         assert!(outcome(replica.propose("write".into())).is_err());
-        until("the replica to stop", || replica.status().stopped);
+        until_some("the replica to stop", || replica.status().stopped);
         let reason = outcome(replica.stop());
         match kind {
             ErrorKind::InvalidData => assert!(matches!(reason, Err(StopReason::CorruptState(_)))),
@@ -229,13 +233,13 @@ fn paused_leader_transfers_leadership() {
     let _time = VirtualTime::start();
     let hosts = <[Host; 3]>::default();
     let replicas = [1, 2, 3].map(|id| hosts[id as usize - 1].start_member(id));
-    let leader = until("a leader", || replicas[0].status().leader);
+    let leader = until_some("a leader", || replicas[0].status().leader);
     let old = leader.0 as usize - 1;
     let other = &replicas[(old + 1) % 3];
     hosts[old].fault.set(Operation::Apply, ErrorKind::Other);
     assert_eq!(outcome(other.propose("write".into())), Ok(1));
     paused(&replicas[old]);
-    until("a new leader", || {
+    until_some("a new leader", || {
         other.status().leader.filter(|id| *id != leader)
     });
     assert_eq!(outcome(other.propose("write".into())), Ok(2));
@@ -253,7 +257,7 @@ fn snapshot_is_restored_once_there_is_space() {
     let [first, second, third] = [1, 2, 3].map(start);
     assert_eq!(count(&third), 0);
     stop([third]);
-    let total = until("compacted logs", || {
+    let total = until_some("compacted logs", || {
         let commands: Vec<_> = (0..1_000).map(|_| first.propose("write".into())).collect();
         let total = commands
             .into_iter()

@@ -21,7 +21,7 @@ fn leadership_waits_until_earlier_terms_are_applied() {
     cluster.start_with(new, slow, |builder| builder);
     outcome(cluster.at(old).propose("stuck".into())).expect("proposal should succeed");
     until("the state machine is blocked", || {
-        is_stuck.load(Ordering::SeqCst).then_some(())
+        is_stuck.load(Ordering::SeqCst)
     });
 
     let leadership = cluster.at(new).leadership();
@@ -37,14 +37,14 @@ fn leadership_waits_until_earlier_terms_are_applied() {
     };
     until("the new leader is elected", || {
         elect();
-        elected.is_ready().then_some(())
+        elected.is_ready()
     });
     assert!(!leadership.is_ready());
 
     stuck.store(false, Ordering::SeqCst);
     until("the leadership is ready", || {
         elect();
-        leadership.is_ready().then_some(())
+        leadership.is_ready()
     });
     let seen = outcome(cluster.at(new).read_stale(|journal| journal.commands.len()));
     assert_eq!(seen.expect("read should succeed").value, 1);
@@ -61,7 +61,7 @@ fn deposed_leader_is_notified_and_fenced() {
     assert_eq!(outcome(lost), Ok(()));
     until("a later term", || {
         let is_later = |id| id != old && cluster.at(id).status().term > leadership.term();
-        (1..=3).any(is_later).then_some(())
+        (1..=3).any(is_later)
     });
     cluster.hub.heal();
     let knows_successor = {
@@ -106,8 +106,6 @@ fn cancelled_wait_does_not_keep_an_idle_replica_running() {
     drop(replica.status_when(move |_| handle.is_repairing()));
     drop(replica);
     until("the replica has stopped", || {
-        status()
-            .is_none_or(|status| status.stopped.is_some())
-            .then_some(())
+        status().is_none_or(|status| status.stopped.is_some())
     });
 }

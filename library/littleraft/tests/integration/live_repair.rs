@@ -18,13 +18,11 @@ use littleraft::status::State;
 use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message};
 use littleraft::{Builder, Context, Replica};
 
-use crate::common::hosts::{SHORT_TIMEOUT, await_status, await_voters, make_leader};
+use crate::common::hosts::{FIRST, Hosts, SHORT_TIMEOUT, await_status, await_voters, make_leader};
 use crate::common::{
-    Dir, VirtualTime, Watchdog, await_entry, await_start, members, outcome, stop, test_builder,
-    test_config, timing, until,
+    VirtualTime, await_entry, await_start, members, outcome, stop, test_builder, test_config,
+    until_some,
 };
-
-const FIRST: &str = "the first command";
 
 #[derive(Clone, Copy, Default, PartialEq)]
 enum Fault {
@@ -186,36 +184,30 @@ type Adjust = Box<dyn Fn(u64, Builder<Tally>) -> Builder<Tally>>;
 struct Three {
     replicas: Vec<Replica<Tally>>,
     probe: Arc<Probe>,
-    members: Vec<(u64, String)>,
     adjust: Adjust,
-    dir: Dir,
-    _time: Option<VirtualTime>,
-    _watchdog: Option<Watchdog>,
+    hosts: Hosts,
 }
 
 impl Three {
-    fn new(name: &str) -> Self {
-        Self::with(name, |_, builder| builder)
+    fn new() -> Self {
+        Self::with(|_, builder| builder)
     }
 
-    fn with(name: &str, adjust: impl Fn(u64, Builder<Tally>) -> Builder<Tally> + 'static) -> Self {
-        Self::create(name, Box::new(adjust), Some(VirtualTime::start()))
+    fn with(adjust: impl Fn(u64, Builder<Tally>) -> Builder<Tally> + 'static) -> Self {
+        Self::create(Box::new(adjust), Hosts::new())
     }
 
     /// Starts the replicas on threads, with TCP.
-    fn on_threads(name: &str) -> Self {
-        Self::create(name, Box::new(|_, builder| builder), None)
+    fn on_threads() -> Self {
+        Self::create(Box::new(|_, builder| builder), Hosts::tcp())
     }
 
-    fn create(name: &str, adjust: Adjust, time: Option<VirtualTime>) -> Self {
+    fn create(adjust: Adjust, hosts: Hosts) -> Self {
         let mut three = Self {
             replicas: Vec::new(),
             probe: Arc::default(),
-            members: members(3),
             adjust,
-            dir: Dir::new(name),
-            _time: time,
-            _watchdog: Watchdog::unless_virtual(),
+            hosts,
         };
         three.replicas = Vec::from([1, 2, 3].map(|id| three.start(id).expect("starts")));
         three.replicas.iter().for_each(await_entry);
@@ -230,11 +222,7 @@ impl Three {
         } else {
             Arc::default()
         };
-        let builder = test_builder(id)
-            .members(self.members.clone())
-            .data_dir(self.dir.0.join(id.to_string()))
-            .config(short_log(|_| {}))
-            .timing(timing());
+        let builder = self.hosts.initial(id, 3).config(short_log(|_| {}));
         (self.adjust)(id, builder).start_durable(move |dir| Tally::open(dir, &probe))
     }
 
@@ -243,7 +231,7 @@ impl Three {
     }
 
     fn propose(&self, command: &'static str) {
-        until("a commit", || {
+        until_some("a commit", || {
             outcome(self.replicas[0].propose(command.into())).ok()
         });
     }
@@ -261,7 +249,7 @@ impl Three {
     fn await_intact(&self) {
         let count = |replica: &Replica<Tally>| outcome(replica.read(|tally| tally.count)).ok();
         await_voters(self.third());
-        until("an intact replica", || {
+        until_some("an intact replica", || {
             (count(self.third())? == count(&self.replicas[0])?).then_some(())
         });
     }
@@ -281,7 +269,7 @@ impl Three {
 
     /// Compacts the log of the third replica.
     fn compact(&self) {
-        until("the log is compacted", || {
+        until_some("the log is compacted", || {
             Vec::from_iter((0..500).map(|_| self.third().propose("x".into())))
                 .into_iter()
                 .for_each(|pending| drop(outcome(pending)));
@@ -310,7 +298,7 @@ impl Three {
 
     /// Returns the third replica's first segment, and the offset of the first command in it.
     fn first_command(&self) -> (std::path::PathBuf, u64) {
-        let path = self.dir.0.join("3/0000000000000001.wal");
+        let path = self.hosts.data(3).join("0000000000000001.wal");
         let bytes = fs::read(&path).expect("reads");
         let at = bytes
             .windows(FIRST.len())
@@ -328,8 +316,8 @@ impl Drop for Three {
 #[test]
 fn corrupt_state_is_repaired_behind_the_same_handle() {
     for fault in [Fault::CorruptApply, Fault::CorruptCommit] {
-        let three = Three::on_threads("live-state");
-        let stale_file = three.dir.0.join("3/state/stale");
+        let three = Three::on_threads();
+        let stale_file = three.hosts.state(3).join("stale");
         fs::write(&stale_file, "").expect("writes");
         three.inject(fault);
         assert_eq!(three.await_repair(), "bad checksum; page 7");
@@ -338,7 +326,7 @@ fn corrupt_state_is_repaired_behind_the_same_handle() {
             !stale_file.exists(),
             "the whole directory should be moved aside"
         );
-        until("a commit", || {
+        until_some("a commit", || {
             outcome(three.third().propose("more".into())).ok()
         });
     }
@@ -346,8 +334,8 @@ fn corrupt_state_is_repaired_behind_the_same_handle() {
 
 #[test]
 fn corrupt_log_is_repaired_behind_the_same_handle() {
-    let three = Three::new("live-log");
-    let stale_file = three.dir.0.join("3/state/stale");
+    let three = Three::new();
+    let stale_file = three.hosts.state(3).join("stale");
     fs::write(&stale_file, "").expect("writes");
     three.corrupt_log();
     let cause = three.await_repair();
@@ -390,7 +378,7 @@ fn repair_reuses_custom_transport() {
     let hub = MemoryCluster::new();
     let transports = Arc::<Probe>::default();
     let probe = transports.clone();
-    let three = Three::with("live-custom", move |id, builder| {
+    let three = Three::with(move |id, builder| {
         let cluster = hub.link(id);
         let probe = probe.clone();
         builder.cluster(Counted { cluster, probe })
@@ -403,7 +391,7 @@ fn repair_reuses_custom_transport() {
 
     // The repaired replica's vote counts again.
     stop([three.replicas[0].clone()]);
-    until("a commit", || {
+    until_some("a commit", || {
         outcome(three.third().propose("more".into())).ok()
     });
     assert_eq!(outcome(three.third().stop()), Ok(()));
@@ -412,7 +400,7 @@ fn repair_reuses_custom_transport() {
 
 #[test]
 fn status_waiter_survives_a_repair_and_sees_rising_revisions() {
-    let three = Three::new("live-status");
+    let three = Three::new();
     let seen = Arc::new(Mutex::new(Vec::new()));
     let record = seen.clone();
     let stopped = three.third().status_when(move |status| {
@@ -437,7 +425,7 @@ fn status_waiter_survives_a_repair_and_sees_rising_revisions() {
 
 #[test]
 fn requests_time_out_during_a_blocked_repair() {
-    let three = Three::with("live-rejects", |id, builder| match id {
+    let three = Three::with(|id, builder| match id {
         3 => builder.config(short_log(|config| config.timeout = SHORT_TIMEOUT)),
         _ => builder,
     });
@@ -476,7 +464,7 @@ fn requests_time_out_during_a_blocked_repair() {
 
 #[test]
 fn requests_wait_for_the_end_of_a_repair() {
-    let mut three = Three::new("live-waits");
+    let mut three = Three::new();
     let count = outcome(three.third().read(|tally| tally.count)).unwrap();
     three.begin_blocked_repair();
     await_status(three.third(), |status| status.joining.is_some());
@@ -490,7 +478,7 @@ fn requests_wait_for_the_end_of_a_repair() {
 
 #[test]
 fn stop_interrupts_a_repair_and_releases_the_directory() {
-    let three = Three::on_threads("live-stop");
+    let three = Three::on_threads();
     three.begin_blocked_repair();
     let reason = StopReason::CorruptState("bad page".into());
     assert_eq!(outcome(three.third().stop()), Err(reason.clone()));
@@ -499,13 +487,13 @@ fn stop_interrupts_a_repair_and_releases_the_directory() {
         outcome(three.third().propose("x".into())),
         Err(Unavailable::Stopped.into())
     );
-    assert!(three.dir.0.join("3/state/tally").exists());
+    assert!(three.hosts.state(3).join("tally").exists());
     stop([three.start(3).expect("replica should restart")]);
 }
 
 #[test]
 fn dropping_the_last_handle_interrupts_a_repair() {
-    let mut three = Three::new("live-drop");
+    let mut three = Three::new();
     three.begin_blocked_repair();
     let stopped = three.third().status_when(|status| status.stopped.is_some());
     three.replicas.pop();
@@ -514,7 +502,7 @@ fn dropping_the_last_handle_interrupts_a_repair() {
 
 #[test]
 fn state_that_fails_to_open_is_repaired_only_if_it_is_corrupt() {
-    let mut three = Three::new("live-open");
+    let mut three = Three::new();
     stop(three.replicas.pop());
     let fail_open = |error| {
         *three
@@ -529,7 +517,7 @@ fn state_that_fails_to_open_is_repaired_only_if_it_is_corrupt() {
         started,
         Err(StartError::Storage(StorageError::Fatal(_)))
     ));
-    assert!(three.dir.0.join("3/state/tally").exists());
+    assert!(three.hosts.state(3).join("tally").exists());
 
     fail_open(io::Error::new(ErrorKind::InvalidData, "bad header"));
     three
@@ -540,14 +528,14 @@ fn state_that_fails_to_open_is_repaired_only_if_it_is_corrupt() {
 
 #[test]
 fn failed_restart_stops_the_replica() {
-    let three = Three::new("live-restart");
+    let three = Three::new();
     *three
         .probe
         .open_error
         .lock()
         .expect("lock should not be poisoned") = Some(io::Error::other("no disk"));
     three.inject(Fault::CorruptApply);
-    let reason = until("the stop", || three.third().status().stopped);
+    let reason = until_some("the stop", || three.third().status().stopped);
     let expected = StopReason::StartFailed {
         error: "no disk".into(),
         is_corrupt: false,
@@ -558,25 +546,24 @@ fn failed_restart_stops_the_replica() {
 
 #[test]
 fn panic_is_not_repaired() {
-    let three = Three::new("live-panic");
+    let three = Three::new();
     three.inject(Fault::Panic);
-    let reason = until("the stop", || three.third().status().stopped);
+    let reason = until_some("the stop", || three.third().status().stopped);
     assert!(matches!(reason, StopReason::Command { .. }), "{reason}");
     assert_eq!(three.third().status().repair, None);
 }
 
 #[test]
 fn corruption_stops_replica_if_repair_is_not_allowed() {
-    let mut three = Three::with("live-limit", |_, builder| {
-        builder.config(short_log(|config| config.repairs_per_day = 0))
-    });
+    let mut three =
+        Three::with(|_, builder| builder.config(short_log(|config| config.repairs_per_day = 0)));
     let assert_stops = |three: &Three| {
         three
             .third()
             .report_corruption(|_| Err(io::Error::new(ErrorKind::InvalidData, "bad page")));
-        let reason = until("the stop", || three.third().status().stopped);
+        let reason = until_some("the stop", || three.third().status().stopped);
         assert_eq!(reason, StopReason::CorruptState("bad page".into()));
-        assert!(three.dir.0.join("3/state/tally").exists());
+        assert!(three.hosts.state(3).join("tally").exists());
     };
     assert_stops(&three);
     stop(three.replicas.pop());
@@ -603,14 +590,14 @@ fn durable_state_machine_with_a_custom_disk_needs_a_data_directory() {
 
 #[test]
 fn diverged_replica_stops_until_it_is_wiped() {
-    let mut three = Three::with("live-diverged", |_, builder| {
+    let mut three = Three::with(|_, builder| {
         builder.config(short_log(|config| {
             config.digest_interval = Duration::from_millis(20);
             config.stop_on_divergence = true;
         }))
     });
     three.inject(Fault::Diverge);
-    let reason = until("the stop", || three.third().status().stopped);
+    let reason = until_some("the stop", || three.third().status().stopped);
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
     assert!(
         reason
@@ -620,7 +607,7 @@ fn diverged_replica_stops_until_it_is_wiped() {
     );
     assert_eq!(three.third().status().repair, None);
     stop(three.replicas.pop());
-    assert!(three.dir.0.join("3/state/tally").exists());
+    assert!(three.hosts.state(3).join("tally").exists());
 
     // The replica must not detect the divergence again by replaying its log.
     three.probe.has_no_digest.store(true, Ordering::SeqCst);
@@ -636,17 +623,17 @@ fn diverged_replica_stops_until_it_is_wiped() {
         "{started:?}"
     );
 
-    fs::remove_dir_all(three.dir.0.join("3")).expect("deletes");
+    three.hosts.delete_data(3);
     three.replicas.push(three.start(3).expect("starts"));
     three.await_repair();
 }
 
 #[test]
 fn state_that_is_lost_after_its_log_is_repaired() {
-    let mut three = Three::new("live-lost-twice");
+    let mut three = Three::new();
     // After a clean stop, the state is durable.
     stop(three.replicas.drain(..));
-    let dir = three.dir.0.join("3");
+    let dir = three.hosts.data(3);
     for entry in fs::read_dir(&dir)
         .expect("lists")
         .map(|entry| entry.expect("lists").path())
@@ -664,7 +651,7 @@ fn state_that_is_lost_after_its_log_is_repaired() {
 
 #[test]
 fn corrupt_applied_entry_is_dropped_at_startup_without_peers() {
-    let mut three = Three::new("local-log");
+    let mut three = Three::new();
     three.propose("the last command");
     three.await_intact();
     let count = outcome(three.third().read(|tally| tally.count)).unwrap();
@@ -674,7 +661,7 @@ fn corrupt_applied_entry_is_dropped_at_startup_without_peers() {
     // A member that had lost its vote could not form a quorum with only one other member.
     three.replicas = vec![three.start(3).unwrap(), three.start(1).unwrap()];
     assert_eq!(
-        until("a read", || outcome(
+        until_some("a read", || outcome(
             three.replicas[0].read(|tally| tally.count)
         )
         .ok()),
@@ -684,12 +671,12 @@ fn corrupt_applied_entry_is_dropped_at_startup_without_peers() {
 
 #[test]
 fn leader_with_an_unreadable_state_transfers_leadership_and_is_repaired() {
-    let mut three = Three::new("other-source");
+    let mut three = Three::new();
     three.compact();
     three.probe.fails_snapshots.store(true, Ordering::SeqCst);
     make_leader(three.third());
     stop([three.replicas[0].clone()]);
-    fs::remove_dir_all(three.dir.0.join("1")).unwrap();
+    three.hosts.delete_data(1);
     three.replicas[0] = three.start(1).unwrap();
     // A repair before the wiped member has caught up could never complete.
     assert_eq!(three.await_repair(), "bad checksum; page 7");

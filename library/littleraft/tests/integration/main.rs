@@ -10,6 +10,7 @@ mod bad_input;
 mod bootstrap;
 mod callbacks;
 mod conformance;
+mod conformance_kv;
 mod conformance_suites;
 mod copied_directories;
 mod corruption;

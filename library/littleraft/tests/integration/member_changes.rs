@@ -8,8 +8,7 @@ use littleraft::membership::{MemberChange, Membership};
 use crate::common::hosts::{Hosts, await_healthy, await_status};
 use crate::common::log::stored_entry;
 use crate::common::{
-    Dir, Journal, Journals, await_start, members, outcome, reduce_voters, stop, test_builder,
-    timing, until,
+    Journal, Journals, outcome, reduce_voters, stop, test_builder, timing, until, until_some,
 };
 
 fn voters(membership: &Membership) -> Vec<u64> {
@@ -43,7 +42,7 @@ fn replacement_swaps_voters_in_one_step() {
         .expect("replacement should succeed");
     let rest = (1..=4).filter(|id| *id != old).collect::<Vec<u64>>();
     assert_eq!(voters(&members), rest);
-    let reason = until("the replaced replica stops", || {
+    let reason = until_some("the replaced replica stops", || {
         test_cluster.at(old).status().stopped
     });
     assert_eq!(reason, StopReason::Removed);
@@ -112,7 +111,7 @@ fn follower_can_remove_itself() {
     let left = reduce_voters(test_cluster.at(follower), away);
     let others: Vec<u64> = (1..=3).filter(|id| *id != follower).collect();
     assert_eq!(voters(&left), others);
-    let reason = until("the removed replica stops", || {
+    let reason = until_some("the removed replica stops", || {
         test_cluster.at(follower).status().stopped
     });
     assert_eq!(reason, StopReason::Removed);
@@ -120,18 +119,14 @@ fn follower_can_remove_itself() {
     until("the status lists only the remaining members", || {
         let members = test_cluster.at(others[0]).status().members;
         let stay: Vec<u64> = members.iter().map(|member| member.id.0).collect();
-        (stay == others).then_some(())
+        stay == others
     });
 }
 
 #[test]
 fn empty_change_zero_id_and_bad_address_are_rejected() {
-    let dir = Dir::new("no-change");
-    let builder = test_builder(1).members(members(1)).timing(timing());
-    let replica = builder
-        .data_dir(&dir.0)
-        .start(Journal::default)
-        .and_then(await_start);
+    let hosts = Hosts::tcp();
+    let replica = hosts.try_start(hosts.initial(1, 1));
     let replica = replica.expect("replica should start");
     outcome(replica.read(|_| ())).expect("read should succeed");
     let version = replica.status().members_version;

@@ -14,7 +14,7 @@ fn removed_member_deletes_its_member_file() {
     assert!(hosts.member_file(3).exists());
     remove(&first, 3);
     until("the member file is deleted", || {
-        (!hosts.member_file(3).exists()).then_some(())
+        !hosts.member_file(3).exists()
     });
 }
 
@@ -42,5 +42,5 @@ fn failed_write_of_the_member_file_is_retried() {
     propose(&hosts.start(hosts.initial(3, 3)), "after the restart");
     hosts.await_report(3, "cannot write the member file");
     fs::remove_dir(&file).unwrap();
-    until("the member file", || file.is_file().then_some(()));
+    until("the member file", || file.is_file());
 }

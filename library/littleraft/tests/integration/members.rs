@@ -1,6 +1,5 @@
 //! Membership changes, and their effect on the leader.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -8,58 +7,25 @@ use std::time::Duration;
 
 use littleraft::Replica;
 use littleraft::error::{ProposeError, StopReason, Unavailable};
-use littleraft::membership::{MemberChange, ReplicaId, Role};
+use littleraft::membership::{MemberChange, ReplicaId};
 use littleraft::status::State;
 
+use crate::common::hosts::Hosts;
 use crate::common::{
-    Dir, Journal, Journals, await_entry, members, outcome, reduce_voters, test_builder, timing,
-    until,
+    Journal, Journals, await_entry, outcome, read_commands, reduce_voters, until, until_some,
+    voters,
 };
-
-fn bootstrap(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
-    let builder = test_builder(id).members(members.to_vec());
-    let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
-    builder
-        .start(Journal::default)
-        .expect("replica should start")
-}
-
-fn idle(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
-    let own = members.iter().find(|member| member.0 == id);
-    let builder = test_builder(id).idle(&own.expect("replica should be listed").1);
-    let builder = builder.data_dir(dir.join(id.to_string())).timing(timing());
-    builder
-        .start(Journal::default)
-        .expect("replica should start")
-}
-
-fn commands(replica: &Replica<Journal>) -> Vec<String> {
-    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
-}
-
-fn voters(replica: &Replica<Journal>) -> Vec<u64> {
-    let status = replica.status();
-    let voters = status.members.iter();
-    let voters = voters.filter(|member| member.role == Some(Role::Voter));
-    voters.map(|member| member.id.0).collect()
-}
 
 /// Five initial members are replaced by five new replicas, one at a time, under load. No initial
 /// member remains at the end.
 #[test]
 fn all_members_are_replaced_under_load() {
-    const COUNT: usize = 5;
-    let dir = Dir::new("rolled");
-    let everybody = members(2 * COUNT as u64);
-    let mut members = everybody[..COUNT].to_vec();
-    let mut cluster: Vec<Replica<Journal>> = members
-        .iter()
-        .map(|(id, _)| bootstrap(*id, &members, &dir.0))
-        .collect();
+    const COUNT: u64 = 5;
+    let hosts = Hosts::tcp();
+    let mut cluster = Vec::from_iter((1..=COUNT).map(|id| hosts.start(hosts.initial(id, COUNT))));
     cluster.iter().for_each(await_entry);
 
-    members.push(everybody[COUNT].clone());
-    let newest = idle(COUNT as u64 + 1, &members, &dir.0);
+    let newest = hosts.start(hosts.idle(COUNT + 1));
     cluster.push(newest.clone());
     let stop = Arc::new(AtomicBool::new(false));
     let load = {
@@ -67,30 +33,26 @@ fn all_members_are_replaced_under_load() {
         thread::spawn(move || propose_until(&stop, &newest))
     };
     for old in 1..=COUNT {
-        let (new, at) = &everybody[old + COUNT - 1];
-        let another = MemberChange::new().add(*new, at.clone());
+        let new = old + COUNT;
+        let another = MemberChange::new().add(new, hosts.address(new));
         outcome(cluster[1].change_members(another)).expect("replica should be added");
-        let away = MemberChange::new().remove(old as u64);
-        let left = reduce_voters(&cluster[COUNT], away);
-        assert!(left.member(ReplicaId(old as u64)).is_none());
+        let away = MemberChange::new().remove(old);
+        let left = reduce_voters(&cluster[COUNT as usize], away);
+        assert!(left.member(ReplicaId(old)).is_none());
         let gone = cluster.remove(0);
-        let reason = until("the removed replica stops", || gone.status().stopped);
+        let reason = until_some("the removed replica stops", || gone.status().stopped);
         assert_eq!(reason, StopReason::Removed);
-        members.remove(0);
-        if let Some(next) = everybody.get(old + COUNT) {
-            members.push(next.clone());
-            cluster.push(idle(next.0, &members, &dir.0));
+        if old < COUNT {
+            cluster.push(hosts.start(hosts.idle(new + 1)));
         }
     }
     stop.store(true, Ordering::Relaxed);
     let acknowledged = load.join().expect("thread should not panic");
     assert!(acknowledged.len() > 10, "{} commands", acknowledged.len());
-    let ids: Vec<u64> = everybody[COUNT..].iter().map(|(id, _)| *id).collect();
+    let ids = Vec::from_iter(COUNT + 1..=2 * COUNT);
     for replica in &cluster {
-        until("all new members are voters", || {
-            (voters(replica) == ids).then_some(())
-        });
-        let mut there = commands(replica);
+        until("all new members are voters", || voters(replica) == ids);
+        let mut there = read_commands(replica);
         let count = there.len();
         there.sort();
         assert!(
@@ -104,7 +66,7 @@ fn all_members_are_replaced_under_load() {
     // Each replica has stored its identity and its cluster id, so the replicas can restart even
     // though no initial member remains.
     crate::common::stop(cluster);
-    let cluster: Vec<_> = ids.iter().map(|id| idle(*id, &members, &dir.0)).collect();
+    let cluster: Vec<_> = ids.iter().map(|id| hosts.start(hosts.idle(*id))).collect();
     assert_eq!(voters(&cluster[0]), ids);
     outcome(cluster[0].propose("on".into())).expect("cluster should accept writes");
 }
@@ -133,7 +95,7 @@ fn leader_that_removes_itself_transfers_leadership_and_stops() {
     let leader = cluster.leader();
     let left = reduce_voters(cluster.at(leader), MemberChange::new().remove(leader));
     assert_eq!(left.members.len(), 2);
-    let reason = until("the removed leader stops", || {
+    let reason = until_some("the removed leader stops", || {
         cluster.at(leader).status().stopped
     });
     assert_eq!(reason, StopReason::Removed);
@@ -144,7 +106,7 @@ fn leader_that_removes_itself_transfers_leadership_and_stops() {
     );
     let other = if leader == 1 { 2 } else { 1 };
     // A proposal that is forwarded to the old leader while it stops has an unknown outcome.
-    until("there is a new leader", || {
+    until_some("there is a new leader", || {
         let followed = cluster.at(other).status().leader;
         followed.filter(|id| id.0 != leader)
     });
@@ -198,7 +160,7 @@ fn leadership_returns_to_preferred_member_and_timing_is_shared() {
     let prefer = MemberChange::new().set_priority(preferred, 5);
     outcome(cluster.at(leader).change_members(prefer)).expect("change should succeed");
     until("the preferred member is the leader", || {
-        (cluster.leader() == preferred).then_some(())
+        cluster.leader() == preferred
     });
     cluster.kill(preferred);
     let other = cluster.leader();
@@ -206,7 +168,7 @@ fn leadership_returns_to_preferred_member_and_timing_is_shared() {
     cluster.start(preferred);
     until("the preferred member is the leader again", || {
         let status = cluster.at(preferred).status();
-        (status.state == State::Leader).then_some(())
+        status.state == State::Leader
     });
     let slow = littleraft::config::Timing {
         heartbeat: Duration::from_millis(70),
@@ -216,7 +178,7 @@ fn leadership_returns_to_preferred_member_and_timing_is_shared() {
     assert_eq!(changed.timing, Some(slow));
     for replica in cluster.running() {
         let uses_it = || (replica.status().timing == slow).then_some(());
-        until("all replicas use the new timing", uses_it);
+        until_some("all replicas use the new timing", uses_it);
     }
 }
 

@@ -8,7 +8,7 @@ use littleraft::membership::ReplicaId;
 use littleraft::request::ProposeOptions;
 
 use crate::common::log::is_compacted;
-use crate::common::{Journal, Journals, outcome, response, test_config, time, until};
+use crate::common::{Journal, Journals, outcome, response, test_config, time, until, until_some};
 
 #[test]
 fn writes_on_any_replica_are_visible_on_all() {
@@ -147,11 +147,11 @@ fn snapshot_transfer_respects_rate_limit() {
         count += 1;
         let command = format!("{count:0>4000}");
         outcome(cluster.at(leader).propose(command.into())).expect("a majority should be up");
-        (count >= 100 && is_compacted(cluster.at(leader), 10)).then_some(())
+        count >= 100 && is_compacted(cluster.at(leader), 10)
     });
     let started_at = time::now();
     cluster.start_with(straggler, Journal::default(), slowly);
-    until("the replica has caught up", || {
+    until_some("the replica has caught up", || {
         let restored = outcome(
             cluster
                 .at(straggler)

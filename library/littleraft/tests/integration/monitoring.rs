@@ -69,9 +69,7 @@ fn rejected_expired_and_stopped_proposals_count_as_failed() {
     let options = ProposeOptions::new().timeout(Duration::from_millis(100));
     let expired = outcome(leader.propose_with("expires".into(), options));
     assert!(matches!(expired, Err(ProposeError::Unknown(_))));
-    until("it has failed", || {
-        (counts(leader) == [0, 0, 1]).then_some(())
-    });
+    until("it has failed", || counts(leader) == [0, 0, 1]);
 
     let large = || leader.propose("x".repeat(600 << 10).into());
     let pending = large();
@@ -92,7 +90,7 @@ fn log_bytes_span_segments_and_shrink_after_compaction() {
     let await_commands = |replica: &Replica<Journal>, count| {
         let expected = count * COMMAND_BYTES..(count + 1) * COMMAND_BYTES;
         until("the log has the size of its commands", || {
-            expected.contains(&replica.status().log_bytes).then_some(())
+            expected.contains(&replica.status().log_bytes)
         });
     };
     let command = "x".repeat(COMMAND_BYTES as usize);

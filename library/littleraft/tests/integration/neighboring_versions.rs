@@ -159,7 +159,7 @@ fn next_version_follows_and_leads_in_the_same_cluster() {
             if current != leader {
                 let _ = outcome(cluster.at(current).transfer_leadership(Some(leader.into())));
             }
-            (current == leader).then_some(())
+            current == leader
         });
         for id in 1..=3 {
             let command = format!("proposed on {id} while {leader} leads");

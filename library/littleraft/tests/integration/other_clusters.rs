@@ -4,11 +4,12 @@ use std::fs;
 
 use littleraft::error::{JoinError, StartError};
 use littleraft::{Builder, Replica};
+use littleraft_test_support::copy_dir;
 
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_voters, commands, remove, with_token,
 };
-use crate::common::{Journal, copy_dir, outcome, stop, test_config};
+use crate::common::{Journal, outcome, stop, test_config};
 
 /// Returns the members of a cluster that still lists host 3, whose replica has stopped.
 fn cluster_without_third(hosts: &Hosts) -> [Replica<Journal>; 2] {

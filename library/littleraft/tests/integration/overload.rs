@@ -1,7 +1,8 @@
 //! Tests for a replica with a slow or hung state machine, using real threads. Throughput and timing
 //! are covered separately by the unit tests, which use a simulated clock.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 use std::{io, thread};
@@ -20,7 +21,9 @@ use littleraft::status::Event;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
 
-use crate::common::{Journals, TIMEOUT, outcome, stop, test_builder, test_config, timing, until};
+use crate::common::{
+    Journals, TIMEOUT, outcome, stop, test_builder, test_config, timing, until, until_some,
+};
 
 /// A state machine whose clones share their flags and counters.
 #[derive(Clone, Default)]
@@ -138,7 +141,7 @@ fn backlog_rejects_proposals_and_does_not_delay_stop() {
     let patient = ProposeOptions::new().timeout(10 * TIMEOUT);
     let propose = |_| replica.propose_with(Bytes::new(), patient);
     let mut backlog: Vec<_> = (0..10_000).map(propose).collect();
-    until("a proposal is rejected", || {
+    until_some("a proposal is rejected", || {
         let proposal = replica.propose(Bytes::new());
         let outcome = proposal.wait_timeout(Duration::from_millis(50)).ok();
         outcome
@@ -184,12 +187,12 @@ fn hung_leader_transfers_leadership_and_reports_why() {
         start(builder, &machines[id as usize - 1])
     });
     machines[0].is_hung.store(true, SeqCst);
-    until("a command is applied", || {
+    until_some("a command is applied", || {
         outcome(replicas[1].propose(Bytes::new())).ok()
     });
     // A loaded host may cause elections, so keep transferring leadership back to replica 1 until
     // that replica reports the stall.
-    let (id, successor, text) = until("the stall is reported", || {
+    let (id, successor, text) = until_some("the stall is reported", || {
         let report = reports.lock().expect("lock should not be poisoned").pop();
         for replica in replicas[1..].iter().filter(|_| report.is_none()) {
             drop(replica.transfer_leadership(Some(replicas[0].id())));
@@ -213,7 +216,7 @@ fn stop_cancels_saving_a_snapshot() {
     outcome(replica.propose(Bytes::new())).expect("proposal should succeed");
     let snapshot = replica.take_snapshot();
     until("the snapshot is being written", || {
-        machine.is_writing_snapshot.load(SeqCst).then_some(())
+        machine.is_writing_snapshot.load(SeqCst)
     });
     assert_eq!(outcome(replica.stop()), Ok(()));
     assert_eq!(outcome(snapshot), Err(Unavailable::Stopped.into()));
@@ -234,7 +237,7 @@ fn stop_cancels_sending_a_snapshot() {
             .expect("replica should start")
     });
     let propose = || {
-        until("a command is applied", || {
+        until_some("a command is applied", || {
             outcome(replicas[0].propose(Bytes::new())).ok()
         })
     };
@@ -249,11 +252,11 @@ fn stop_cancels_sending_a_snapshot() {
                 Err(ReadError::Compacted { .. })
             )
         };
-        replicas[..2].iter().all(is_compacted).then_some(())
+        replicas[..2].iter().all(is_compacted)
     });
     hub.heal();
     until("the snapshot is being written", || {
-        machine.is_writing_snapshot.load(SeqCst).then_some(())
+        machine.is_writing_snapshot.load(SeqCst)
     });
     stop(replicas);
 }
@@ -338,7 +341,7 @@ fn stop_cancels_verifying_a_typed_snapshot() {
     outcome(replica.propose(())).expect("proposal should succeed");
     let snapshot = replica.take_snapshot();
     until("verification has started", || {
-        (DECODED.load(Ordering::SeqCst) > 0).then_some(())
+        DECODED.load(Ordering::SeqCst) > 0
     });
     outcome(replica.stop()).expect("replica should stop cleanly");
     assert!(outcome(snapshot).is_err());
@@ -360,7 +363,7 @@ fn timeouts_free_the_proposal_queue() {
         until("the queue accepts a command", || {
             let result = outcome(follower.propose_with(command.clone(), options));
             let error = result.expect_err("follower should be isolated");
-            (error != Unavailable::Busy.into()).then_some(())
+            error != Unavailable::Busy.into()
         });
     }
     cluster.hub.heal();

@@ -7,51 +7,24 @@ use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
 };
 use littleraft::request::ProposeOptions;
-use littleraft::{Builder, Context, Replica};
+use littleraft::{Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{
-    Dir, Journal, VirtualTime, outcome, prepared, response, stop, test_builder, timing, until,
-};
+use crate::common::hosts::Hosts;
+use crate::common::{Journal, outcome, prepared, response, stop, until_some};
 
-/// Replicas with data directories.
-struct Directories {
-    dir: Dir,
-    count: u64,
-    _time: VirtualTime,
-}
-
-impl Directories {
-    fn new(name: &str, count: u64) -> Self {
-        Self {
-            dir: Dir::new(&format!("poison-{name}")),
-            count,
-            _time: VirtualTime::start(),
-        }
-    }
-
-    fn builder<M: RawStateMachine>(&self, id: u64) -> Builder<M> {
-        test_builder(id)
-            .members((1..=self.count).map(|id| (id, format!("place {id}"))))
-            .timing(timing())
-            .data_dir(self.dir.0.join(id.to_string()))
-    }
-
-    /// Starts a replica that panics on the command `panic`, unless it is `corrected`.
-    fn start(&self, id: u64, corrected: bool) -> Replica<Journal> {
-        let journal = move || Journal {
-            mended: corrected,
-            ..Journal::default()
-        };
-        self.builder(id)
-            .start(journal)
-            .expect("replica should start")
-    }
+/// Starts one of three replicas, which panics on the command `panic` unless it is corrected.
+fn start(hosts: &Hosts, id: u64, is_corrected: bool) -> Replica<Journal> {
+    let journal = move || Journal {
+        mended: is_corrected,
+        ..Journal::default()
+    };
+    hosts.track(hosts.initial(id, 3).start(journal).unwrap())
 }
 
 /// Waits until the replica has stopped at a poison entry, and returns the index of that entry.
 fn poison_index<M: RawStateMachine>(replica: &Replica<M>) -> u64 {
-    until("the replica stops", || replica.status().stopped);
+    until_some("the replica stops", || replica.status().stopped);
     match outcome(replica.stop()) {
         Err(StopReason::Command { index, .. }) => index,
         other => panic!("unexpected stop result: {other:?}"),
@@ -60,13 +33,13 @@ fn poison_index<M: RawStateMachine>(replica: &Replica<M>) -> u64 {
 
 #[test]
 fn corrected_binary_continues_a_stopped_cluster() {
-    let cluster = Directories::new("cluster", 3);
-    let replicas = [1, 2, 3].map(|id| cluster.start(id, false));
+    let hosts = Hosts::new();
+    let replicas = [1, 2, 3].map(|id| start(&hosts, id, false));
     assert_eq!(outcome(replicas[0].propose("before".into())), Ok(1));
     drop(replicas[0].propose("panic".into()));
 
     // The last replica may lose its quorum before it learns that the entry is committed.
-    let stopped = until("a majority has stopped", || {
+    let stopped = until_some("a majority has stopped", || {
         let stopped = Vec::from_iter(
             replicas
                 .iter()
@@ -78,13 +51,13 @@ fn corrected_binary_continues_a_stopped_cluster() {
     assert_eq!(poison_index(stopped[1]), index);
     stop(replicas);
 
-    let replicas = [1, 2, 3].map(|id| cluster.start(id, true));
+    let replicas = [1, 2, 3].map(|id| start(&hosts, id, true));
     assert_eq!(outcome(replicas[0].propose("after".into())), Ok(3));
     for replica in &replicas {
         let commands = outcome(replica.read(|journal| journal.commands.clone()));
         assert_eq!(commands.unwrap(), ["before", "panic", "after"]);
     }
-    let entries = until("the entry is exported", || {
+    let entries = until_some("the entry is exported", || {
         let entries = outcome(replicas[0].export_entries(index, 1)).unwrap();
         Some(entries).filter(|entries| !entries.is_empty())
     });
@@ -132,10 +105,10 @@ impl DurableStateMachine for Fragile {
 
 #[test]
 fn corrected_binary_applies_the_command_exactly_once() {
-    let cluster = Directories::new("durable", 1);
+    let hosts = Hosts::new();
     let disk = Disk::default();
     let fragile = prepared(Fragile(Counter::open(&disk)));
-    let replica = cluster.builder(1).start_any(fragile).unwrap();
+    let replica = hosts.initial(1, 1).start_any(fragile).unwrap();
     let mut session = outcome(replica.register_session()).unwrap();
     let options = ProposeOptions::new().request_id(session.next_request_id());
     assert_eq!(
@@ -145,7 +118,7 @@ fn corrected_binary_applies_the_command_exactly_once() {
     poison_index(&replica);
 
     let corrected = prepared(Counter::open(&disk));
-    let replica = cluster.builder(1).start_any(corrected).unwrap();
+    let replica = hosts.initial(1, 1).start_any(corrected).unwrap();
     let retry = replica.propose_with("panic".into(), options);
     assert_eq!(response(retry), Ok(1));
     assert_eq!(outcome(replica.propose("+".into())), Ok(2));

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use crate::common::{Journals, outcome, test_config, until};
+use crate::common::{Journals, outcome, test_config, until_some};
 
 #[test]
 fn dropped_and_expired_reads_do_not_run() {
@@ -26,6 +26,6 @@ fn dropped_and_expired_reads_do_not_run() {
     drop(read());
     drop(release);
     outcome(blocking).unwrap().value.unwrap_err();
-    until("a read", || outcome(replica.read(|_| ())).ok());
+    until_some("a read", || outcome(replica.read(|_| ())).ok());
     assert_eq!(runs.load(Ordering::SeqCst), 0);
 }

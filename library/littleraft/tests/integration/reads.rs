@@ -10,7 +10,7 @@ use littleraft::request::ProposeOptions;
 
 use crate::common::{
     Journal, Journals, TIMEOUT, assert_proposal_times_out, outcome, response, test_config, time,
-    until,
+    until, until_some,
 };
 
 #[test]
@@ -100,7 +100,7 @@ fn stale_read_reports_time_since_last_contact() {
     assert!(fresh.applied >= token);
     let others = [1, 2, 3].into_iter().filter(|id| *id != follower);
     others.for_each(|id| test_cluster.kill(id));
-    let alone = until("the follower is out of contact", || {
+    let alone = until_some("the follower is out of contact", || {
         let read = outcome(
             test_cluster
                 .at(follower)
@@ -133,9 +133,7 @@ fn followers_apply_without_a_heartbeat() {
         let index = leader.status().applied;
         until("all replicas have applied the write", || {
             let mut replicas = cluster.running();
-            replicas
-                .all(|replica| replica.status().applied >= index)
-                .then_some(())
+            replicas.all(|replica| replica.status().applied >= index)
         });
     }
     assert!(time::now() - started_at < silent.heartbeat);
@@ -157,7 +155,7 @@ fn lease_read_needs_no_round_trip() {
         }))
     };
     let mut test_cluster = Journals::with(3, leases);
-    let leader = until("a leader", || {
+    let leader = until_some("a leader", || {
         let mut running = test_cluster.running();
         let leader =
             running.find(|replica| replica.status().state == littleraft::status::State::Leader);
@@ -167,7 +165,7 @@ fn lease_read_needs_no_round_trip() {
     until("all followers have granted the lease", || {
         let applied = |id| test_cluster.at(id).status().applied;
         let all = [1, 2, 3].map(applied);
-        (all == [all[0]; 3]).then_some(())
+        all == [all[0]; 3]
     });
     let others = [1, 2, 3].into_iter().filter(|id| *id != leader);
     others.for_each(|id| test_cluster.kill(id));
@@ -197,7 +195,7 @@ fn read_after_blocked_command_times_out() {
     test_cluster.leader();
     let stuck = test_cluster.at(1).propose("stuck".into());
     until("the state machine is blocked", || {
-        is_stuck.load(Ordering::SeqCst).then_some(())
+        is_stuck.load(Ordering::SeqCst)
     });
     let read = outcome(test_cluster.at(1).read(|journal| journal.commands.len()));
     assert_eq!(read, Err(Unavailable::MachineBusy.into()));

@@ -1,63 +1,38 @@
 //! Quorum-loss recovery from a surviving replica, on real disks.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fs, io};
 
-use littleraft::Replica;
 use littleraft::disk::RealDisk;
-use littleraft::membership::{MemberChange, ReplicaId, Role};
+use littleraft::membership::{MemberChange, ReplicaId};
 use littleraft::raw::{Bytes, DurableStateMachine, Encoding, LogId, RawStateMachine};
-use littleraft::status::State;
 use littleraft::transport::Codec;
+use littleraft::{Builder, Replica};
 use littleraft_core::SnapshotMeta;
+use littleraft_test_support::copy_dir;
 use littleraft_tools::RecoverError;
 use littleraft_tools::recover::{Recovery, inspect_cluster, recover_cluster};
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::hosts::Hosts;
+use crate::common::hosts::{Hosts, await_leadership, find_leader};
 use crate::common::log::offline_log;
 use crate::common::store::{Mode, total};
 use crate::common::{
-    Dir, Journal, VirtualTime, await_entry, copy_dir, members, outcome, stop, test_builder,
-    test_config, timing, until,
+    Journal, await_entry, outcome, prepared, read_commands, stop, test_config, timing, until,
+    until_some, voters,
 };
 
-type Members = [(u64, String)];
-
-fn dir(of: &Dir, id: u64) -> PathBuf {
-    of.0.join(id.to_string())
-}
-
-fn bootstrap<M: RawStateMachine>(id: u64, members: &Members, at: &Dir, machine: M) -> Replica<M> {
-    let builder = test_builder(id).members(members.to_vec());
-    let builder = builder.data_dir(dir(at, id)).config(test_config(|config| {
+/// Starts a replica that takes frequent snapshots.
+fn start_with<M: RawStateMachine>(hosts: &Hosts, builder: Builder<M>, machine: M) -> Replica<M> {
+    let builder = builder.config(test_config(|config| {
         (config.snapshot_entries, config.retained_entries) = (20, Some(20))
     }));
-    builder
-        .timing(timing())
-        .start_any(crate::common::prepared(machine))
-        .expect("replica should start")
+    hosts.track(builder.start_any(prepared(machine)).unwrap())
 }
 
-fn journal(id: u64, members: &Members, at: &Dir) -> Replica<Journal> {
-    bootstrap(id, members, at, Journal::default())
-}
-
-fn commands(replica: &Replica<Journal>) -> Vec<String> {
-    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
-}
-
-fn voters<M: RawStateMachine>(replica: &Replica<M>) -> Vec<u64> {
-    let status = replica.status();
-    let voters = status.members.iter();
-    let voters = voters.filter(|member| member.role == Some(Role::Voter));
-    voters.map(|member| member.id.0).collect()
-}
-
-fn leads<M: RawStateMachine>(replica: &Replica<M>) {
-    until("the replica is the leader", || {
-        (replica.status().state == State::Leader).then_some(())
-    });
+/// Starts one of three initial members.
+fn start(hosts: &Hosts, id: u64) -> Replica<Journal> {
+    start_with(hosts, hosts.initial(id, 3), Journal::default())
 }
 
 fn counter_at(position: LogId) -> Counter {
@@ -76,11 +51,8 @@ fn accept() -> Recovery {
 /// replicas later restart without affecting the recovered cluster, and a new replica joins it.
 #[test]
 fn survivor_continues_alone_and_rejects_old_members() {
-    let _time = VirtualTime::start();
-    let at = Dir::new("recover");
-    let everybody = members(4);
-    let old = &everybody[..3];
-    let test_cluster: Vec<_> = (1..=3).map(|id| journal(id, old, &at)).collect();
+    let hosts = Hosts::new();
+    let test_cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
     test_cluster.iter().for_each(await_entry);
     let mut acknowledged = Vec::new();
     for number in 0..70 {
@@ -90,13 +62,13 @@ fn survivor_continues_alone_and_rejects_old_members() {
     }
     let old_cluster = test_cluster[0].status().cluster_id;
     until("the survivor has all commands", || {
-        (commands(&test_cluster[0]).len() == 70).then_some(())
+        read_commands(&test_cluster[0]).len() == 70
     });
     stop(test_cluster);
 
     // Inspecting the survivor changes nothing, so it can be repeated.
-    let survivor = inspect_cluster(dir(&at, 1)).expect("inspection should succeed");
-    assert_eq!(inspect_cluster(dir(&at, 1)).expect("again"), survivor);
+    let survivor = inspect_cluster(hosts.data(1)).expect("inspection should succeed");
+    assert_eq!(inspect_cluster(hosts.data(1)).expect("again"), survivor);
     assert_eq!(survivor.replica, ReplicaId(1));
     assert_eq!(survivor.cluster, old_cluster);
     assert_eq!(survivor.membership.voters().count(), 3);
@@ -107,21 +79,22 @@ fn survivor_continues_alone_and_rejects_old_members() {
     assert!(survivor.last.index > 70 && survivor.committed <= survivor.last.index);
 
     let recovery = accept().first_command("a new age");
-    let recovered = recover_cluster(dir(&at, 1), &recovery).expect("recovery should succeed");
+    let recovered = recover_cluster(hosts.data(1), &recovery).expect("recovery should succeed");
     acknowledged.push("a new age".into());
     assert_eq!(recovered.survivor, survivor);
     assert_eq!(recovered.member.id, ReplicaId(1));
     assert_ne!(recovered.cluster, old_cluster);
     // Recovery is idempotent.
-    let again = recover_cluster(dir(&at, 1), &recovery).expect("repeated recovery should succeed");
+    let again =
+        recover_cluster(hosts.data(1), &recovery).expect("repeated recovery should succeed");
     assert_eq!(again.cluster, recovered.cluster);
 
     // The survivor starts with its usual settings, and becomes the leader of a single-member
     // cluster.
-    let first = journal(1, old, &at);
-    leads(&first);
+    let first = start(&hosts, 1);
+    await_leadership(&first);
     assert_eq!(first.status().cluster_id, recovered.cluster);
-    assert_eq!(commands(&first), acknowledged);
+    assert_eq!(read_commands(&first), acknowledged);
     assert_eq!(voters(&first), [1]);
     assert!(first.status().term > survivor.term);
     outcome(first.propose("alone".into())).expect("proposal should succeed");
@@ -130,19 +103,19 @@ fn survivor_continues_alone_and_rejects_old_members() {
     // The old members restart and form a majority of the old cluster. The two clusters run
     // independently.
     let term = first.status().term;
-    let second = journal(2, old, &at);
-    let reason = until("a rejection", || second.status().rejected).reason;
+    let second = start(&hosts, 2);
+    let reason = until_some("a rejection", || second.status().rejected).reason;
     let expected = format!(
         "it belongs to cluster {:016x}, this replica to {old_cluster:016x}",
         recovered.cluster
     );
     assert!(reason.contains(&expected), "{reason}");
-    let back = [second, journal(3, old, &at)];
+    let back = [second, start(&hosts, 3)];
     outcome(back[0].propose("of the old group".into()))
         .expect("the old members should form a majority");
-    assert_eq!(commands(&first), acknowledged);
+    assert_eq!(read_commands(&first), acknowledged);
     assert_eq!(
-        commands(&back[1]).len(),
+        read_commands(&back[1]).len(),
         71,
         "the old cluster should have no writes from the new one"
     );
@@ -155,35 +128,24 @@ fn survivor_continues_alone_and_rejects_old_members() {
     let mut joined = Vec::new();
     for id in [4, 2] {
         if id == 2 {
-            fs::remove_dir_all(dir(&at, 2)).expect("delete should succeed");
+            hosts.delete_data(2);
         }
-        let builder = test_builder::<Journal>(id).idle(&everybody[id as usize - 1].1);
-        let builder = builder.data_dir(dir(&at, id)).timing(timing());
-        joined.push(
-            builder
-                .start(Journal::default)
-                .expect("replica should start"),
-        );
-        let address = everybody[id as usize - 1].1.clone();
-        let change = MemberChange::new().add(id, address);
+        joined.push(hosts.start(hosts.idle(id)));
+        let change = MemberChange::new().add(id, hosts.address(id));
         outcome(first.change_members(change)).expect("replica should be added");
     }
     outcome(joined[0].propose("together".into())).expect("proposal should succeed");
     acknowledged.push("together".into());
     for replica in &joined {
-        assert_eq!(commands(replica), acknowledged);
+        assert_eq!(read_commands(replica), acknowledged);
     }
     joined.push(first);
     stop(joined);
 
     // The members keep their state after a restart with the same settings.
-    let first = journal(1, old, &at);
-    let builder = test_builder::<Journal>(4).idle(&everybody[3].1);
-    let builder = builder.data_dir(dir(&at, 4)).timing(timing());
-    let fourth = builder
-        .start(Journal::default)
-        .expect("replica should start");
-    assert_eq!(commands(&fourth), acknowledged);
+    let first = start(&hosts, 1);
+    let fourth = hosts.start(hosts.idle(4));
+    assert_eq!(read_commands(&fourth), acknowledged);
     assert_eq!(voters(&first), [1, 2, 4]);
 }
 
@@ -192,42 +154,35 @@ fn survivor_continues_alone_and_rejects_old_members() {
 /// reports such entries.
 #[test]
 fn recovery_commits_uncommitted_entries() {
-    let _time = VirtualTime::start();
-    let at = Dir::new("recover-uncommitted");
-    let everybody = members(3);
-    let mut test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
+    let hosts = Hosts::new();
+    let mut test_cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
     test_cluster.iter().for_each(await_entry);
     // The leader must not step down between losing its followers and appending the last entry.
     let mut patient = timing();
     patient.election = std::time::Duration::from_secs(5);
     outcome(test_cluster[0].set_timing(patient)).expect("timing should be accepted");
     outcome(test_cluster[0].propose("sure".into())).expect("proposal should succeed");
-    let leader = until("a leader", || {
-        let is_leader = |replica: &Replica<Journal>| replica.status().state == State::Leader;
-        test_cluster.iter().position(is_leader)
-    });
+    let leader = find_leader(&test_cluster);
     let leader = test_cluster.swap_remove(leader);
     stop(test_cluster);
     let before = leader.status().last_index;
     let pending = leader.propose("perhaps".into());
-    until("the entry is durable", || {
-        (leader.status().durable > before).then_some(())
-    });
+    until("the entry is durable", || leader.status().durable > before);
     let id = leader.id().0;
     stop([leader]);
     drop(pending);
 
-    let survivor = inspect_cluster(dir(&at, id)).expect("inspection should succeed");
+    let survivor = inspect_cluster(hosts.data(id)).expect("inspection should succeed");
     assert!(survivor.last.index > survivor.committed, "{survivor:?}");
-    recover_cluster(dir(&at, id), &accept()).expect("recovery should succeed");
-    let alone = journal(id, &everybody, &at);
-    assert_eq!(commands(&alone), ["sure", "perhaps"]);
+    recover_cluster(hosts.data(id), &accept()).expect("recovery should succeed");
+    let alone = start(&hosts, id);
+    assert_eq!(read_commands(&alone), ["sure", "perhaps"]);
 }
 
 /// Copies the newest snapshot of replica `from` to replica `to`, as if `to` had stopped immediately
 /// after receiving it. Returns the position of the snapshot.
-fn receive(at: &Dir, from: u64, to: u64) -> LogId {
-    let [sender, receiver] = [from, to].map(|id| offline_log(RealDisk, dir(at, id)).snapshots());
+fn receive(hosts: &Hosts, from: u64, to: u64) -> LogId {
+    let [sender, receiver] = [from, to].map(|id| offline_log(RealDisk, hosts.data(id)).snapshots());
     let newest = sender
         .newest(LogId::default())
         .expect("read should succeed");
@@ -243,14 +198,12 @@ fn receive(at: &Dir, from: u64, to: u64) -> LogId {
 /// log to that snapshot.
 #[test]
 fn recovery_uses_received_snapshot_ahead_of_log() {
-    let _time = VirtualTime::start();
-    let at = Dir::new("recover-ahead");
-    let everybody = members(3);
-    let mut test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
+    let hosts = Hosts::new();
+    let mut test_cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
     test_cluster.iter().for_each(await_entry);
     outcome(test_cluster[0].propose("early".into())).expect("proposal should succeed");
     until("the third replica has the command", || {
-        (commands(&test_cluster[2]).len() == 1).then_some(())
+        read_commands(&test_cluster[2]).len() == 1
     });
     stop(test_cluster.pop());
     for number in 0..70 {
@@ -258,49 +211,50 @@ fn recovery_uses_received_snapshot_ahead_of_log() {
             .expect("proposal should succeed");
     }
     stop(test_cluster);
-    let log = inspect_cluster(dir(&at, 3))
+    let log = inspect_cluster(hosts.data(3))
         .expect("inspection should succeed")
         .last;
-    let newer = receive(&at, 1, 3);
+    let newer = receive(&hosts, 1, 3);
     assert!(log.index < newer.index);
     let name = format!(
         "snapshots/{:016x}-{:016x}.snapshot",
         newer.index, newer.term
     );
-    let received = dir(&at, 3).join(name);
+    let received = hosts.data(3).join(name);
 
     // A corrupt snapshot must cause an error instead of being ignored, because the snapshot shows
     // that the replica had received newer data than its log contains.
     let sound = fs::read(&received).expect("file should be readable");
     fs::write(&received, &sound[..sound.len() - 1]).expect("write should succeed");
-    let error = inspect_cluster(dir(&at, 3)).expect_err("inspection should fail");
+    let error = inspect_cluster(hosts.data(3)).expect_err("inspection should fail");
     assert!(matches!(error, RecoverError::Corrupt(_)), "{error}");
     fs::write(&received, sound).expect("write should succeed");
 
-    let recovered = recover_cluster(dir(&at, 3), &accept()).expect("recovery should succeed");
+    let recovered = recover_cluster(hosts.data(3), &accept()).expect("recovery should succeed");
     assert_eq!(recovered.survivor.last, newer);
     assert_eq!(recovered.survivor.committed, newer.index);
-    let third = journal(3, &everybody, &at);
-    leads(&third);
+    let third = start(&hosts, 3);
+    await_leadership(&third);
     assert_eq!(voters(&third), [3]);
-    let there = commands(&third);
+    let there = read_commands(&third);
     assert_eq!(there[..2], ["early", "late 0"]);
     assert!(there.len() as u64 <= newer.index);
     outcome(third.propose("on".into())).expect("proposal should succeed");
     stop([third]);
-    let third = journal(3, &everybody, &at);
-    assert_eq!(commands(&third), [&there[..], &["on".to_owned()]].concat());
+    let third = start(&hosts, 3);
+    assert_eq!(
+        read_commands(&third),
+        [&there[..], &["on".to_owned()]].concat()
+    );
 }
 
 #[test]
 fn durable_state_machine_resumes_with_new_membership() {
-    let _time = VirtualTime::start();
-    let at = Dir::new("recover-durable");
-    let everybody = members(3);
+    let hosts = Hosts::new();
     let disks = [(); 3].map(|()| Disk::default());
     let start = |id: u64| {
         let machine = Counter::open(&disks[id as usize - 1]);
-        bootstrap(id, &everybody, &at, machine)
+        start_with(&hosts, hosts.initial(id, 3), machine)
     };
     let test_cluster: Vec<_> = (1..=3).map(start).collect();
     test_cluster.iter().for_each(await_entry);
@@ -313,22 +267,22 @@ fn durable_state_machine_resumes_with_new_membership() {
 
     // If the log cannot continue from the state machine's position, recovery fails without changing
     // anything.
-    let survivor = inspect_cluster(dir(&at, 3)).expect("inspection should succeed");
+    let survivor = inspect_cluster(hosts.data(3)).expect("inspection should succeed");
     let beyond = LogId::new(survivor.last.index + 5, survivor.last.term);
-    let error = recover_cluster(dir(&at, 3), &accept().machine(&counter_at(beyond)));
+    let error = recover_cluster(hosts.data(3), &accept().machine(&counter_at(beyond)));
     let error = error.expect_err("recovery should fail").to_string();
     let said = format!("the state machine is at {beyond}, which does not match");
     assert!(error.contains(&said), "{error}");
-    assert_eq!(inspect_cluster(dir(&at, 3)).expect("again"), survivor);
+    assert_eq!(inspect_cluster(hosts.data(3)).expect("again"), survivor);
 
     let recovery = accept()
         .machine(&Counter::open(&disks[2]))
         .first_command("+1");
     for _ in 0..2 {
-        recover_cluster(dir(&at, 3), &recovery).expect("recovery should be idempotent");
+        recover_cluster(hosts.data(3), &recovery).expect("recovery should be idempotent");
     }
     let third = start(3);
-    leads(&third);
+    await_leadership(&third);
     assert_eq!(
         outcome(third.propose("+1".into())),
         Ok(72),
@@ -357,49 +311,51 @@ fn rejection(at: &Path) -> String {
 
 #[test]
 fn unrecoverable_directory_is_rejected_with_reason() {
-    let _time = VirtualTime::start();
-    let at = Dir::new("recover-refused");
-    let everybody = members(3);
-    let nothing = rejection(&dir(&at, 9));
-    assert!(nothing.contains("9 contains no replica"), "{nothing}");
+    let hosts = Hosts::new();
+    let about = |host, text| format!("{} {text}", hosts.data(host).display());
+    let nothing = rejection(&hosts.data(9));
     assert!(
-        !dir(&at, 9).exists(),
+        nothing.contains(&about(9, "contains no replica")),
+        "{nothing}"
+    );
+    assert!(
+        !hosts.data(9).exists(),
         "inspection should not create the directory"
     );
 
-    let alone = journal(1, &everybody[..1], &at);
+    let alone = hosts.start(hosts.initial(1, 1));
     outcome(alone.propose("x".into())).expect("proposal should succeed");
-    let running = rejection(&dir(&at, 1));
-    assert!(running.contains("1 is in use by another"), "{running}");
+    let running = rejection(&hosts.data(1));
+    assert!(
+        running.contains(&about(1, "is in use by another")),
+        "{running}"
+    );
     stop([alone]);
-    let said = rejection(&dir(&at, 1));
+    let said = rejection(&hosts.data(1));
     assert!(said.contains("is already the only voter"), "{said}");
 
-    let idle = test_builder(2).idle(&everybody[1].1).data_dir(dir(&at, 2));
-    stop([idle.start(Journal::default).expect("replica should start")]);
-    let said = rejection(&dir(&at, 2));
-    assert!(said.contains("2 contains no replica"), "{said}");
+    stop([hosts.start(hosts.idle(2))]);
+    let said = rejection(&hosts.data(2));
+    assert!(said.contains(&about(2, "contains no replica")), "{said}");
 
-    stop([journal(3, &everybody[2..], &at)]);
-    let manifest = dir(&at, 3).join("manifest");
+    stop([hosts.start(hosts.on(3, 3).members([(3, hosts.address(3))]))]);
+    let manifest = hosts.data(3).join("manifest");
     fs::write(&manifest, "rotten").expect("write should succeed");
-    let said = rejection(&dir(&at, 3));
+    let said = rejection(&hosts.data(3));
     assert!(said.contains(" is corrupt at byte "), "{said}");
 }
 
 #[test]
 fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
-    let _time = VirtualTime::start();
-    let at = Dir::new("recover-state-ahead");
-    let everybody = members(3);
-    let test_cluster: Vec<_> = (1..=3).map(|id| journal(id, &everybody, &at)).collect();
+    let hosts = Hosts::new();
+    let test_cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
     test_cluster.iter().for_each(await_entry);
     assert_eq!(outcome(test_cluster[2].propose("first".into())), Ok(1));
     outcome(test_cluster[2].take_snapshot()).expect("snapshot should succeed");
     stop(test_cluster);
-    let last = inspect_cluster(dir(&at, 3)).expect("inspects").last;
+    let last = inspect_cluster(hosts.data(3)).expect("inspects").last;
     let ahead = accept().machine(&counter_at(LogId::new(last.index + 1, last.term)));
-    let error = recover_cluster(dir(&at, 3), &ahead).expect_err("recovery should fail");
+    let error = recover_cluster(hosts.data(3), &ahead).expect_err("recovery should fail");
     assert!(
         matches!(error, RecoverError::StateMachineMismatch { .. }),
         "{error}"

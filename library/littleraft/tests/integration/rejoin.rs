@@ -6,6 +6,7 @@ use littleraft::config::Timing;
 use littleraft::disk::MemoryDisk;
 use littleraft::error::{JoinRejection, StartError, StopReason};
 use littleraft::membership::MemberChange;
+use littleraft_test_support::copy_dir;
 
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_rejection, await_stop, await_voters, commands, compact,
@@ -13,7 +14,7 @@ use crate::common::hosts::{
 };
 use crate::common::store::{Mode, total};
 use crate::common::{
-    Journal, Journals, TIMEOUT, await_entry, copy_dir, outcome, stop, test_config, timing, until,
+    Journal, Journals, TIMEOUT, await_entry, outcome, stop, test_config, timing, until_some,
 };
 
 #[test]
@@ -132,7 +133,7 @@ fn running_member_is_not_replaced() {
         election: 2 * TIMEOUT,
         ..timing()
     };
-    until("the long timeout", || {
+    until_some("the long timeout", || {
         outcome(third.set_timing(patient)).ok()
     });
     let before = third.status().members;

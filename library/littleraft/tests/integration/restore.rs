@@ -4,12 +4,13 @@ use littleraft::Replica;
 use littleraft::error::{JoinError, JoinRejection, StartError};
 use littleraft::membership::MemberChange;
 use littleraft::raw::{DurableStateMachine, Encoding};
+use littleraft_test_support::copy_dir;
 use littleraft_tools::RecoverError;
 use littleraft_tools::restore::{Restoration, restore_cluster};
 
 use crate::common::hosts::{Hosts, await_joining, await_rejection, await_voters, with_token};
 use crate::common::store::{Mode, Store, total};
-use crate::common::{copy_dir, outcome, stop};
+use crate::common::{outcome, stop};
 
 const TOKEN: &str = "ours";
 /// The total in the backup, plus the first command.

@@ -12,7 +12,7 @@ use littleraft::{Builder, Context, Replica, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::common::{VirtualTime, outcome, stop, test_builder, test_config, timing, until};
+use crate::common::{VirtualTime, outcome, stop, test_builder, test_config, timing, until_some};
 
 fn builder<M: StateMachine>(disk: &MemoryDisk) -> Builder<M> {
     let builder = test_builder(1).members([(1, "")]).timing(timing());
@@ -180,7 +180,7 @@ fn failed_automatic_snapshot_is_reported() {
         let disk = MemoryDisk::new();
         let (replica, warnings) = snapshotting(&disk);
         assert_eq!(outcome(replica.propose(Some(defect))), Ok(1));
-        until(expected, || {
+        until_some(expected, || {
             warnings.try_iter().find(|text| text.contains(expected))
         });
         assert_eq!(outcome(replica.propose(Some(defect))), Ok(2));

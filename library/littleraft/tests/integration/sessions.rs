@@ -9,7 +9,9 @@ use littleraft::request::{ProposeOptions, RequestId, Session};
 use littleraft::{Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::{Journal, Journals, VirtualTime, outcome, response, stop, test_builder};
+use crate::common::{
+    Journal, Journals, VirtualTime, outcome, prepared, read_commands, response, stop, test_builder,
+};
 
 fn under(request_id: RequestId) -> ProposeOptions {
     ProposeOptions::new().request_id(request_id)
@@ -17,10 +19,6 @@ fn under(request_id: RequestId) -> ProposeOptions {
 
 fn session(replica: &Replica<Journal>) -> Session {
     outcome(replica.register_session()).expect("session should be registered")
-}
-
-fn commands(replica: &Replica<Journal>) -> Vec<String> {
-    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
 }
 
 #[test]
@@ -54,7 +52,7 @@ fn retry_on_any_replica_returns_original_response() {
         Ok(1),
         "the next leader should return the same response"
     );
-    assert_eq!(commands(cluster.at(follower)), ["first", "second"]);
+    assert_eq!(read_commands(cluster.at(follower)), ["first", "second"]);
 }
 
 #[test]
@@ -66,7 +64,7 @@ fn durable_state_machine_persists_sessions() {
         test_builder::<Counter>(1)
             .members([(1, "")])
             .disk(log.clone())
-            .start_any(crate::common::prepared(Counter::open(&disk)))
+            .start_any(prepared(Counter::open(&disk)))
             .expect("replica should start")
     };
     let replica = start();

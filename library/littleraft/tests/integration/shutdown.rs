@@ -6,9 +6,14 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::channel;
 use std::thread;
 
-use crate::common::{Dir, Journal, Journals, Watchdog, outcome, stop, test_builder, until};
 use littleraft::disk::MemoryDisk;
 use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message};
+use littleraft_test_support::Watchdog;
+use tempfile::TempDir;
+
+use crate::common::{
+    Journal, Journals, await_entry, outcome, stop, test_builder, until, until_some,
+};
 
 /// A stopping replica still serves pending reads, and a read closure may call `stop` again.
 #[test]
@@ -29,7 +34,7 @@ fn read_can_stop_replica_that_is_already_stopping() {
     let second = cluster.at(1).read_stale(move |_| drop(replica.stop()));
     let replica = cluster.at(1).clone();
     let stopping = replica.stop();
-    until("the replica stops", || cluster.at(1).status().stopped);
+    until_some("the replica stops", || cluster.at(1).status().stopped);
     let_go.send(()).expect("channel should be open");
     assert_eq!(outcome(stopping), Ok(()));
     assert!(first.join().expect("thread should not panic").is_ok());
@@ -48,7 +53,7 @@ fn dropping_last_handle_does_not_block() {
     cluster.start_with(1, machine, |builder| builder);
     drop(cluster.at(1).propose("stuck".into()));
     until("the state machine is blocked", || {
-        is_stuck.load(Ordering::SeqCst).then_some(())
+        is_stuck.load(Ordering::SeqCst)
     });
     let stopping = cluster.at(1).stop();
     drop(cluster.replicas[0].take());
@@ -74,7 +79,7 @@ impl Cluster for Unstartable {
 
 #[test]
 fn panic_in_transport_start_reaches_caller() {
-    let _watchdog = Watchdog::new();
+    let _watchdog = Watchdog::start();
     let builder = test_builder::<Journal>(1)
         .members([(1, "")])
         .disk(MemoryDisk::new())
@@ -87,17 +92,17 @@ fn panic_in_transport_start_reaches_caller() {
 #[test]
 fn failed_second_start_leaves_the_running_replica_connected() {
     let hub = MemoryCluster::new();
-    let dir = Dir::new("second-start");
+    let dir = TempDir::new().unwrap();
     let start = |id: u64| {
         test_builder(id)
             .members([(1, "a"), (2, "b")])
-            .data_dir(dir.0.join(id.to_string()))
+            .data_dir(dir.path().join(id.to_string()))
             .cluster(hub.link(id))
             .start(Journal::default)
     };
     let replicas = [1, 2].map(|id| start(id).expect("replica should start"));
-    replicas.iter().for_each(crate::common::await_entry);
+    replicas.iter().for_each(await_entry);
     start(1).expect_err("directory should be locked");
-    until("a commit", || outcome(replicas[0].propose("x".into())).ok());
+    until_some("a commit", || outcome(replicas[0].propose("x".into())).ok());
     stop(replicas);
 }

@@ -6,12 +6,12 @@ use std::time::Duration;
 use littleraft::error::{StartError, StorageError, Unavailable};
 use littleraft::request::ProposeOptions;
 use littleraft::{Builder, Context, Replica, StateMachine};
+use littleraft_test_support::FaultyDisk;
 use serde::{Deserialize, Serialize};
 
 use crate::common::durable::{Counter, Disk};
-use crate::common::faulty_disk::FaultyDisk;
 use crate::common::hosts::{FIRST, Hosts, commands, propose, read};
-use crate::common::{Journal, outcome, overwrite, stop, until};
+use crate::common::{Journal, outcome, overwrite, stop, until_some};
 
 const MIB: u64 = 1 << 20;
 const VALUE_BYTES: u64 = MIB / 4;
@@ -38,7 +38,7 @@ fn start_values(hosts: &Hosts, disk: &FaultyDisk) -> Replica<Values> {
 }
 
 fn put(replica: &Replica<Values>, key: u64) {
-    until("disk space", || {
+    until_some("disk space", || {
         outcome(replica.propose((key, value()))).ok()
     });
 }
@@ -81,7 +81,7 @@ fn writes_during_a_slow_snapshot_leave_room_for_it() {
     let stall = disk.snapshot_gate.lock();
     let options = ProposeOptions::new().timeout(Duration::from_secs(1));
     let mut keys = (0..16).cycle();
-    until("the log is full", || {
+    until_some("the log is full", || {
         let result = outcome(replica.propose_with((keys.next()?, value()), options));
         (result.err()? == Unavailable::DiskFull.into()).then_some(())
     });
@@ -117,7 +117,7 @@ fn durable_state_is_synced_before_its_log_fills_the_disk() {
     };
     let replica = start();
     let write = || {
-        until("disk space", || {
+        until_some("disk space", || {
             outcome(replica.propose(value().into())).ok()
         })
     };

@@ -1,16 +1,16 @@
 //! Interrupted snapshot transfers over TCP resume without resending the received part.
 
-use crate::common::durable::{Counter, Disk};
-use crate::common::straggler::{
-    ProxiedCluster, STATE_BYTES, STRAGGLER, assert_caught_up, filled, leader,
-};
-use crate::common::{Journal, outcome, stop, until};
 use littleraft::membership::ReplicaId;
 use littleraft::status::State;
 
+use crate::common::durable::{Counter, Disk};
+use crate::common::hosts::find_leader;
+use crate::common::straggler::{ProxiedCluster, STATE_BYTES, STRAGGLER, assert_caught_up, filled};
+use crate::common::{Journal, outcome, stop, until};
+
 #[test]
 fn snapshot_transfer_resumes_after_receiver_restart() {
-    let cluster = ProxiedCluster::new("resume-restart");
+    let cluster = ProxiedCluster::new();
     let pair = filled(&cluster);
     let straggler = cluster.start(STRAGGLER, Journal::default());
     let before_cut = cluster.cut_in_the_middle(&pair);
@@ -23,15 +23,15 @@ fn snapshot_transfer_resumes_after_receiver_restart() {
 
 #[test]
 fn snapshot_transfer_resumes_under_new_leader() {
-    let cluster = ProxiedCluster::new("resume-leader");
+    let cluster = ProxiedCluster::new();
     let pair = filled(&cluster);
     let straggler = cluster.start(STRAGGLER, Journal::default());
     let before_cut = cluster.cut_in_the_middle(&pair);
-    let before = leader(&pair.each_ref());
+    let before = find_leader(&pair);
     let next = ReplicaId(2 - before as u64);
     until("the other replica is the leader", || {
         let _it_may_lead_no_more = outcome(pair[before].transfer_leadership(Some(next)));
-        (pair[1 - before].status().state == State::Leader).then_some(())
+        pair[1 - before].status().state == State::Leader
     });
     cluster.proxy.mend();
     assert_caught_up(&straggler, &pair[0]);
@@ -40,7 +40,7 @@ fn snapshot_transfer_resumes_under_new_leader() {
 
 #[test]
 fn streamed_snapshot_transfer_resumes() {
-    let cluster = ProxiedCluster::new("resume-view");
+    let cluster = ProxiedCluster::new();
     let disks = [(); 3].map(|()| Disk::default());
     let machine = |id: u64| Counter {
         padding: STATE_BYTES as usize,

@@ -8,10 +8,11 @@ use littleraft::disk::MemoryDisk;
 use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine, Snapshot};
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context};
+use littleraft_test_support::Watchdog;
 
 use crate::common::hosts::await_status;
 use crate::common::log::is_compacted;
-use crate::common::{Watchdog, outcome, prepared, stop, test_builder, test_config, until};
+use crate::common::{outcome, prepared, stop, test_builder, test_config, until};
 
 /// A state machine that counts commands. Its snapshots are written only when the test allows it.
 #[derive(Clone, Default)]
@@ -58,7 +59,7 @@ impl Snapshot for Counter {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         self.is_writing.store(true, Ordering::SeqCst);
         until("writing is allowed", || {
-            self.may_write.load(Ordering::SeqCst).then_some(())
+            self.may_write.load(Ordering::SeqCst)
         });
         if self.fails_next_write.swap(false, Ordering::SeqCst) {
             return Err(io::Error::other("injected failure"));
@@ -76,17 +77,17 @@ fn alone(disk: &MemoryDisk) -> Builder<Counter> {
 
 #[test]
 fn commands_are_applied_while_snapshot_is_written() {
-    let _watchdog = Watchdog::new();
+    let _watchdog = Watchdog::start();
     let machine = Counter::default();
     let disk = MemoryDisk::new();
     let builder = alone(&disk).config(test_config(|config| config.snapshot_entries = 10));
     let replica = builder
-        .start(crate::common::prepared(machine.clone()))
+        .start(prepared(machine.clone()))
         .expect("replica should start");
     let propose = |count| assert_eq!(outcome(replica.propose("+1".into())), Ok(count));
     (1..=10).for_each(propose);
     until("a snapshot is being written", || {
-        machine.is_writing.load(Ordering::SeqCst).then_some(())
+        machine.is_writing.load(Ordering::SeqCst)
     });
     (11..=100).for_each(propose);
     assert_eq!(outcome(replica.read(|counter| counter.count)), Ok(100));
@@ -98,7 +99,7 @@ fn commands_are_applied_while_snapshot_is_written() {
 
     machine.may_write.store(true, Ordering::SeqCst);
     until("two snapshots are saved and the log is compacted", || {
-        is_compacted(&replica, 1).then_some(())
+        is_compacted(&replica, 1)
     });
     stop([replica]);
     let replica = alone(&disk).start(Counter::default);
@@ -108,14 +109,14 @@ fn commands_are_applied_while_snapshot_is_written() {
 
 #[test]
 fn snapshot_is_triggered_by_log_size() {
-    let _watchdog = Watchdog::new();
+    let _watchdog = Watchdog::start();
     let machine = Counter::default();
     machine.may_write.store(true, Ordering::SeqCst);
     let builder = alone(&MemoryDisk::new()).config(test_config(|config| {
         config.snapshot_bytes = 100_000..=100_000
     }));
     let replica = builder
-        .start(crate::common::prepared(machine.clone()))
+        .start(prepared(machine.clone()))
         .expect("replica should start");
     for count in 1..=10 {
         assert_eq!(outcome(replica.propose(vec![0; 10_000].into())), Ok(count));
@@ -128,7 +129,7 @@ fn snapshot_is_triggered_by_log_size() {
 
 #[test]
 fn snapshots_resume_after_a_failure() {
-    let _watchdog = Watchdog::new();
+    let _watchdog = Watchdog::start();
     let counter = Counter {
         may_write: Arc::new(true.into()),
         fails_next_write: Arc::new(true.into()),

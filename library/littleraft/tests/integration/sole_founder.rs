@@ -10,7 +10,7 @@ use littleraft::membership::MemberChange;
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_stop, await_voters, commands, remove,
 };
-use crate::common::{Journal, outcome, stop, until};
+use crate::common::{Journal, outcome, stop, until_some};
 
 /// Grows a cluster from one member to three, and stops it.
 fn grow_and_stop(hosts: &Hosts) {
@@ -21,7 +21,7 @@ fn grow_and_stop(hosts: &Hosts) {
     for _ in 0..2 {
         others.iter().chain([&first]).for_each(await_healthy);
     }
-    until("the member file lists both others", || {
+    until_some("the member file lists both others", || {
         let file = littleraft::internal::Repairer::new(hosts.data(1)).member_file();
         (file.unwrap()?.members.voters().count() == 3).then_some(())
     });

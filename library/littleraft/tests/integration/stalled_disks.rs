@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use littleraft::transport::MemoryCluster;
+use littleraft_test_support::FaultyDisk;
 
-use crate::common::faulty_disk::FaultyDisk;
 use crate::common::hosts::{await_status, commands};
 use crate::common::{
     Journal, Journals, assert_proposal_times_out, outcome, prepared, test_builder, until,
@@ -75,7 +75,7 @@ fn slow_batches_are_applied_in_order() {
         .expect("replica should start");
     let mut writes = vec![replica.propose("stuck".into())];
     until("the state machine blocks", || {
-        is_stuck.load(Ordering::SeqCst).then_some(())
+        is_stuck.load(Ordering::SeqCst)
     });
 
     // Queue several batches. Commands that arrive during a stall are committed together.

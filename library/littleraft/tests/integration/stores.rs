@@ -6,10 +6,11 @@ use std::sync::atomic::Ordering;
 use littleraft::error::{ProposeError, StopReason};
 use littleraft::membership::MemberChange;
 use littleraft::request::ProposeOptions;
+use tempfile::TempDir;
 
 use crate::common::hosts::{Hosts, await_stop, await_voters};
 use crate::common::store::{CRASH, FATAL, Mode, Store, total};
-use crate::common::{Dir, outcome, reduce_voters, response, stop, test_config, until};
+use crate::common::{outcome, reduce_voters, response, stop, test_config, until, until_some};
 
 #[test]
 fn command_that_the_store_has_committed_is_not_applied_again() {
@@ -54,7 +55,7 @@ fn fatal_error_stops_the_replica() {
         .try_start_store(hosts.initial(1, 1), Mode::PerCommand)
         .unwrap();
     drop(replica.propose(FATAL));
-    let reason = until("the stop", || replica.status().stopped);
+    let reason = until_some("the stop", || replica.status().stopped);
     assert_eq!(reason, StopReason::Machine("fsync failed".into()));
 }
 
@@ -65,7 +66,7 @@ fn store_is_synced_so_that_the_log_can_be_compacted() {
         .initial(1, 1)
         .config(test_config(|config| config.retained_entries = Some(10)));
     let replica = hosts.try_start_store(builder, Mode::Buffered).unwrap();
-    until("a compaction", || {
+    until_some("a compaction", || {
         outcome(replica.propose(1)).unwrap();
         outcome(replica.export_entries(1, 1)).err()
     });
@@ -77,7 +78,7 @@ fn store_that_never_syncs_is_reported() {
     let replica = hosts
         .try_start_store(hosts.initial(1, 1), Mode::NeverSyncs)
         .unwrap();
-    let error = until("the report", || {
+    let error = until_some("the report", || {
         let proposals = Vec::from_iter((0..10_000).map(|_| replica.propose(1)));
         proposals
             .into_iter()
@@ -96,14 +97,14 @@ fn stored_commands_are_committed_and_visible_without_a_leader() {
         .index;
     assert_eq!(total(&first), 101);
     drop(first.propose(CRASH));
-    until("the crash", || first.status().stopped);
+    until_some("the crash", || first.status().stopped);
     stop([first, second, third]);
 
     let first = hosts.start_store(hosts.initial(1, 3));
     let stale = outcome(first.read_stale(|store| store.current.clone())).unwrap();
     assert!(stale.value.applied > index && stale.applied >= stale.value.applied);
     until("the replay", || {
-        (first.status().applied >= stale.value.applied).then_some(())
+        first.status().applied >= stale.value.applied
     });
 }
 
@@ -157,14 +158,14 @@ fn view_survives_a_repair_of_the_state_in_its_own_directory() {
     second.report_corruption(|store| store.view().map(drop));
     outcome(second.read(|store| store.is_corrupt.store(true, Ordering::SeqCst))).unwrap();
     second.report_corruption(|store| store.view().map(drop));
-    until("the repair", || {
+    until_some("the repair", || {
         outcome(second.read(Store::view)).ok()?.ok()
     });
-    until("a write", || outcome(first.propose(0)).ok());
+    until_some("a write", || outcome(first.propose(0)).ok());
     assert_eq!((view.total, total(&second)), (100, 100));
     assert!(state_dir.join("record").exists());
     until("the old state to be deleted", || {
-        (fs::read_dir(elsewhere.path()).unwrap().count() == 1).then_some(())
+        fs::read_dir(elsewhere.path()).unwrap().count() == 1
     });
     stop([first, second]);
 }
@@ -172,8 +173,12 @@ fn view_survives_a_repair_of_the_state_in_its_own_directory() {
 #[test]
 fn conformance_check_commits_and_reopens_a_store() {
     let check = |mode| {
-        let dir = Dir::new("stores-conformance");
-        littleraft_testing::durable_state_machine(&dir.0, |dir| Store::open(dir, mode), [1, 2, 3])
+        let dir = TempDir::new().unwrap();
+        littleraft_testing::durable_state_machine(
+            dir.path(),
+            |dir| Store::open(dir, mode),
+            [1, 2, 3],
+        )
     };
     assert_eq!(
         [Mode::PerCommand, Mode::Buffered].map(check),

@@ -14,10 +14,12 @@ use littleraft::request::ProposeOptions;
 use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message};
 use littleraft::{Pending, Replica};
 use littleraft_core::message::Body;
+use littleraft_test_support::{FaultyDisk, Watchdog};
 
-use crate::common::faulty_disk::FaultyDisk;
 use crate::common::hosts::await_status;
-use crate::common::{Journal, Journals, TIMEOUT, outcome, test_builder, timing, until};
+use crate::common::{
+    Journal, Journals, TIMEOUT, outcome, prepared, test_builder, timing, until, until_some,
+};
 
 #[test]
 fn blocked_state_machines_delay_neither_heartbeats_nor_commits() {
@@ -29,7 +31,7 @@ fn blocked_state_machines_delay_neither_heartbeats_nor_commits() {
     let slow = leader.propose("stuck".into());
     for (_, is_stuck) in &switches {
         until("the state machine is blocked", || {
-            is_stuck.load(Ordering::SeqCst).then_some(())
+            is_stuck.load(Ordering::SeqCst)
         });
     }
     let before = leader.status().last_index;
@@ -40,7 +42,7 @@ fn blocked_state_machines_delay_neither_heartbeats_nor_commits() {
         let idle_since = Instant::now();
         until("a heartbeat", || {
             let idle = idle_since.elapsed();
-            (replica.status().since_last_contact < idle / 2).then_some(())
+            replica.status().since_last_contact < idle / 2
         });
     }
     switches
@@ -101,12 +103,12 @@ fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, Re
         .timing(timing())
         .disk(MemoryDisk::new())
         .cluster(test_cluster.hub.link(1))
-        .start(crate::common::prepared(machine))
+        .start(prepared(machine))
         .expect("replica should start");
     stuck.store(true, Ordering::SeqCst);
     let holds_up = replica.propose("stuck".into());
     until("the state machine is blocked", || {
-        is_stuck.load(Ordering::SeqCst).then_some(())
+        is_stuck.load(Ordering::SeqCst)
     });
 
     let mut reads = Vec::new();
@@ -159,6 +161,7 @@ fn continuous_stale_reads_do_not_starve_apply() {
             thread::sleep(Duration::from_millis(1));
         }
         let last = leader.status().applied;
+        // A panic before the readers are stopped would block the scope forever.
         while follower.status().applied < last && started_at.elapsed() < TIMEOUT {
             thread::sleep(Duration::from_millis(5));
         }
@@ -210,7 +213,7 @@ fn failed_append_on_log_thread_stops_replica() {
     disk.fail_appends();
     let lost = outcome(replica.propose("2".into()));
     assert_eq!(lost, Err(ProposeError::Unknown(UnknownCause::Stopped)));
-    let reason = until("the replica stops", || replica.status().stopped);
+    let reason = until_some("the replica stops", || replica.status().stopped);
     assert!(matches!(reason, StopReason::Storage(_)), "{reason}");
 }
 
@@ -273,7 +276,7 @@ impl Cluster for Reentrant {
 
 #[test]
 fn no_lock_is_held_while_sending() {
-    let _watchdog = crate::common::Watchdog::new();
+    let _watchdog = Watchdog::start();
     let (called, calls) = channel();
     let shared = Arc::new(Mutex::new(None));
     let cluster = Reentrant {
@@ -319,7 +322,7 @@ impl Cluster for Panicking {
 
 #[test]
 fn panic_in_send_stops_replica_without_reaching_callers() {
-    let _watchdog = crate::common::Watchdog::new();
+    let _watchdog = Watchdog::start();
     let (sent, messages) = channel();
     let inbox = Arc::new(Mutex::new(None));
     let armed = Arc::new(AtomicBool::new(false));
@@ -343,7 +346,7 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
         .take()
         .expect("transport should be started");
     inbox.deliver(request);
-    let reason = until("the replica stops", || replica.status().stopped);
+    let reason = until_some("the replica stops", || replica.status().stopped);
     assert_eq!(reason, StopReason::Panic("injected panic".into()));
     assert_eq!(outcome(parked), Err(Unavailable::Stopped.into()));
     let late = outcome(replica.propose("late".into()));
@@ -435,8 +438,7 @@ fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
     // state machine.
     until("the follower has applied all entries", || {
         let status = test_cluster.at(follower).status();
-        (status.applied > 0 && status.applied == test_cluster.at(leader).status().last_index)
-            .then_some(())
+        status.applied > 0 && status.applied == test_cluster.at(leader).status().last_index
     });
     stuck.store(true, Ordering::SeqCst);
     let held_up = thread::spawn({
@@ -444,7 +446,7 @@ fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
         move || outcome(leader.propose("stuck".into()))
     });
     until("the state machine is blocked", || {
-        is_stuck.load(Ordering::SeqCst).then_some(())
+        is_stuck.load(Ordering::SeqCst)
     });
     for _ in 0..100 {
         outcome(test_cluster.at(leader).propose("on".into())).expect("a majority should be up");
@@ -455,7 +457,7 @@ fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
     stuck.store(false, Ordering::SeqCst);
     assert_eq!(held_up.join().expect("thread should not panic"), Ok(1));
     until("the follower catches up", || {
-        (test_cluster.at(follower).status().applied >= last).then_some(())
+        test_cluster.at(follower).status().applied >= last
     });
     assert_eq!(status.leader, Some(ReplicaId(leader)));
 }

@@ -12,7 +12,7 @@ use littleraft_core::message::Body;
 
 use crate::common::filter::Filter;
 use crate::common::hosts::{FIRST, Hosts, await_healthy, await_stop, await_voters, propose};
-use crate::common::{Journal, Journals, outcome, until};
+use crate::common::{Journal, Journals, outcome, until_some};
 
 /// A transport on the application's port. The application routes incoming messages itself.
 #[derive(Clone, Default)]
@@ -94,7 +94,7 @@ fn any_replica_transfers_leadership() {
         let follows = |replica: &&Replica<Journal>| {
             replica.status().leader.is_some_and(|id| id != replica.id())
         };
-        until("a forwarded transfer", || {
+        until_some("a forwarded transfer", || {
             let follower = replicas.iter().find(follows)?;
             let leader = outcome(follower.transfer_leadership(Some(follower.id())));
             (leader == Ok(follower.id())).then_some(())

@@ -2,13 +2,13 @@
 
 use std::io;
 
-use littleraft::disk::MemoryDisk;
 use littleraft::error::{ProposeError, Unavailable};
 use littleraft::status::State;
 use littleraft::{Context, Replica, StateMachine};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{VirtualTime, outcome, stop, test_builder, timing, until};
+use crate::common::hosts::Hosts;
+use crate::common::{outcome, stop, until, until_some};
 
 /// A state machine that stores numbers.
 #[derive(Default, Serialize, Deserialize)]
@@ -47,40 +47,21 @@ impl StateMachine for New {
     }
 }
 
-struct Cluster {
-    disks: Vec<MemoryDisk>,
-    _time: VirtualTime,
-}
-
-impl Cluster {
-    fn new(size: u64) -> Self {
-        Self {
-            disks: (0..size).map(|_| MemoryDisk::new()).collect(),
-            _time: VirtualTime::start(),
-        }
-    }
-
-    fn start<M: StateMachine + Default>(&self, id: u64) -> Replica<M> {
-        test_builder(id)
-            .members((1..=self.disks.len() as u64).map(|id| (id, id.to_string())))
-            .timing(timing())
-            .disk(self.disks[id as usize - 1].clone())
-            .start(M::default)
-            .unwrap()
-    }
+fn start<M: StateMachine + Default>(hosts: &Hosts, id: u64) -> Replica<M> {
+    hosts.track(hosts.initial(id, 3).start(M::default).unwrap())
 }
 
 #[test]
 fn old_replica_stops_applying_at_an_unknown_command_until_it_is_upgraded() {
-    let cluster = Cluster::new(3);
-    let old = cluster.start::<Old>(1);
-    let [two, three] = [2, 3].map(|id| cluster.start::<New>(id));
+    let hosts = Hosts::new();
+    let old = start::<Old>(&hosts, 1);
+    let [two, three] = [2, 3].map(|id| start::<New>(&hosts, id));
     until("the old replica leads", || {
         for replica in [&two, &three] {
             // This fails during an election.
             let _ = outcome(replica.transfer_leadership(Some(old.id())));
         }
-        (old.status().state == State::Leader).then_some(())
+        old.status().state == State::Leader
     });
     let index = outcome(two.propose(NumberOrText::Text("new".into()))).unwrap();
 
@@ -100,8 +81,8 @@ fn old_replica_stops_applying_at_an_unknown_command_until_it_is_upgraded() {
 
     // Replica 2 now needs the paused replica's vote and acknowledgments.
     stop([two, three]);
-    let two = cluster.start::<New>(2);
-    until("a command is committed", || {
+    let two = start::<New>(&hosts, 2);
+    until_some("a command is committed", || {
         match outcome(two.propose(NumberOrText::Number(1))) {
             // If the paused replica is elected, it rejects proposals until it has transferred
             // leadership.
@@ -113,7 +94,7 @@ fn old_replica_stops_applying_at_an_unknown_command_until_it_is_upgraded() {
     assert!(old.status().applied < error.index);
 
     assert_eq!(outcome(old.stop()), Ok(()));
-    let upgraded = cluster.start::<New>(1);
+    let upgraded = start::<New>(&hosts, 1);
     outcome(upgraded.propose(NumberOrText::Number(2))).unwrap();
     let commands = outcome(upgraded.read(|state| state.0.clone())).unwrap();
     assert_eq!(commands, ["new", "1", "2"]);

@@ -8,46 +8,44 @@ use littleraft::disk::{MemoryDisk, RealDisk};
 use littleraft::error::{ChangeError, JoinRejection, MembersError, StartError, TransferError};
 use littleraft::membership::{MemberChange, ReplicaId, Witness};
 use littleraft::raw::RawStateMachine;
-use littleraft::status::State;
 use littleraft::{Builder, Replica};
 use littleraft_core::{HardState, Identity, LogId, Member, Membership, SnapshotMeta, Write};
 use littleraft_tools::RecoverError;
 use littleraft_tools::recover::{Recovery, recover_cluster};
 use littleraft_wal::{Options, Wal};
 
-use crate::common::hosts::await_rejection;
+use crate::common::hosts::{Hosts, await_leadership, await_rejection, find_leader};
 use crate::common::log::stored_indices;
 use crate::common::{
-    Dir, Journal, Journals, VirtualTime, await_entry, await_start, members, outcome, reduce_voters,
-    stop, test_builder, test_config, timing, until,
+    Journal, Journals, VirtualTime, await_entry, await_start, outcome, read_commands,
+    reduce_voters, stop, test_builder, test_config, timing, until, until_some,
 };
 
 const WITNESS: u64 = 3;
 
-fn described<M: RawStateMachine>(id: u64, members: &[(u64, String)], dir: &Path) -> Builder<M> {
-    let builder = test_builder(id).members(members.to_vec());
-    let builder = builder
-        .config(test_config(|config| {
-            config.witnesses = vec![WITNESS.into()]
-        }))
-        .timing(timing());
-    builder.data_dir(dir.join(id.to_string()))
+/// Returns a builder for one of three initial members, the last of which is a witness.
+fn builder<M: RawStateMachine>(hosts: &Hosts, id: u64) -> Builder<M> {
+    let config = test_config(|config| config.witnesses = vec![WITNESS.into()]);
+    hosts.initial(id, 3).config(config)
 }
 
-fn full(id: u64, members: &[(u64, String)], dir: &Path) -> Replica<Journal> {
-    let builder = described(id, members, dir);
-    builder
-        .start(Journal::default)
-        .expect("replica should start")
+fn start_full(hosts: &Hosts, id: u64) -> Replica<Journal> {
+    hosts.start(builder(hosts, id))
 }
 
-fn witness(members: &[(u64, String)], dir: &Path) -> Replica<Witness> {
-    let builder = described(WITNESS, members, dir);
-    builder.start_witness().expect("witness should start")
+fn start_witness(hosts: &Hosts) -> Replica<Witness> {
+    await_start(hosts.start_witness(builder(hosts, WITNESS))).expect("witness should start")
 }
 
-fn commands(replica: &Replica<Journal>) -> Vec<String> {
-    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
+/// Starts two full replicas and a witness, and returns the leader first.
+fn start_cluster(hosts: &Hosts) -> ([Replica<Journal>; 2], Replica<Witness>) {
+    let mut full = [1, 2].map(|id| start_full(hosts, id));
+    let witness = start_witness(hosts);
+    full.iter().for_each(await_entry);
+    let leader = find_leader(&full);
+    full.swap(0, leader);
+    await_following(&witness, full[0].id().0);
+    (full, witness)
 }
 
 fn propose(replica: &Replica<Journal>, count: usize) {
@@ -57,34 +55,25 @@ fn propose(replica: &Replica<Journal>, count: usize) {
     }
 }
 
-fn leads(replica: &Replica<Journal>) {
-    until("the replica is the leader", || {
-        (replica.status().state == State::Leader).then_some(())
-    });
-}
-
-fn follows(witness: &Replica<Witness>, leader: u64) {
+fn await_following(witness: &Replica<Witness>, leader: u64) {
     until("the witness follows the leader", || {
-        (witness.status().leader == Some(ReplicaId(leader))).then_some(())
+        witness.status().leader == Some(ReplicaId(leader))
     });
 }
 
 fn await_discard(dir: &Path, index: u64) {
     until("the witness discards the entry", || {
-        (*stored_indices(dir).start() > index).then_some(())
+        *stored_indices(dir).start() > index
     });
 }
 
 #[test]
 fn cluster_with_witness_survives_loss_of_full_replica() {
-    let _time = VirtualTime::start();
-    let dir = Dir::new("witness");
-    let members = members(3);
-    let first = full(1, &members, &dir.0);
-    let second = full(2, &members, &dir.0);
-    let witness_dir = dir.0.join(WITNESS.to_string());
-    let start_witness = || await_start(witness(&members, &dir.0)).expect("witness should start");
-    let witness = start_witness();
+    let hosts = Hosts::new();
+    let first = start_full(&hosts, 1);
+    let second = start_full(&hosts, 2);
+    let witness_dir = hosts.data(WITNESS);
+    let witness = start_witness(&hosts);
     assert!(witness.status().is_witness() && !first.status().is_witness());
     propose(&first, 50);
     await_entry(&second);
@@ -92,8 +81,8 @@ fn cluster_with_witness_survives_loss_of_full_replica() {
     await_discard(&witness_dir, settled);
 
     stop([first]);
-    leads(&second);
-    follows(&witness, 2);
+    await_leadership(&second);
+    await_following(&witness, 2);
     let begin = second.status().last_index;
     propose(&second, 50);
     // The witness keeps all entries that only one full replica has, even across a restart.
@@ -103,75 +92,29 @@ fn cluster_with_witness_survives_loss_of_full_replica() {
     };
     assert!(has_entries());
     outcome(witness.stop()).expect("witness should stop cleanly");
-    let witness = start_witness();
-    follows(&witness, 2);
+    let witness = start_witness(&hosts);
+    await_following(&witness, 2);
     assert!(has_entries());
 
-    let first = full(1, &members, &dir.0);
+    let first = start_full(&hosts, 1);
     await_discard(&witness_dir, begin + 50);
-    assert_eq!(commands(&first).len(), 100);
-    assert_eq!(commands(&first), commands(&second));
-}
-
-/// Two full replicas and a witness, in memory.
-struct Three {
-    full: Vec<Option<Replica<Journal>>>,
-    witness: Replica<Witness>,
-    hub: VirtualTime,
-}
-
-impl Three {
-    fn new() -> Self {
-        let hub = VirtualTime::start();
-        let full = [1, 2].map(|id| in_memory(id).start(Journal::default));
-        let full = full.map(|started| started.expect("replica should start"));
-        let witness = in_memory(WITNESS).start_witness().and_then(await_start);
-        full.iter().for_each(await_entry);
-        Self {
-            full: full.map(Some).into(),
-            witness: witness.expect("witness should start"),
-            hub,
-        }
-    }
-
-    fn at(&self, id: u64) -> &Replica<Journal> {
-        self.full[id as usize - 1]
-            .as_ref()
-            .expect("replica should be running")
-    }
-
-    fn leader(&self) -> u64 {
-        until("a leader", || {
-            let leader = self.witness.status().leader?.0;
-            (self.at(leader).status().state == State::Leader).then_some(leader)
-        })
-    }
-}
-
-fn in_memory<M: RawStateMachine>(id: u64) -> Builder<M> {
-    let builder = test_builder(id).members((1..=3).map(|id| (id, id.to_string())));
-    let builder = builder
-        .config(test_config(|config| {
-            config.witnesses = vec![WITNESS.into()]
-        }))
-        .timing(timing());
-    builder.disk(MemoryDisk::new())
+    assert_eq!(read_commands(&first).len(), 100);
+    assert_eq!(read_commands(&first), read_commands(&second));
 }
 
 /// Some committed entries are stored only on the witness and the failed leader. The surviving full
 /// replica must receive them from the witness.
 #[test]
 fn witness_supplies_entries_that_only_it_has() {
-    let mut three = Three::new();
-    let leader = three.leader();
-    let other = 3 - leader;
-    propose(three.at(leader), 1);
-    three.hub.isolate(other);
-    propose(three.at(leader), 5);
-    stop(three.full[leader as usize - 1].take());
-    three.hub.heal();
-    leads(three.at(other));
-    let there = commands(three.at(other));
+    let hosts = Hosts::new();
+    let ([leader, other], _witness) = start_cluster(&hosts);
+    propose(&leader, 1);
+    hosts.hub().isolate(other.id().0);
+    propose(&leader, 5);
+    stop([leader]);
+    hosts.hub().heal();
+    await_leadership(&other);
+    let there = read_commands(&other);
     assert_eq!(there.len(), 6, "{there:?}");
 }
 
@@ -195,17 +138,16 @@ fn witness_joins_and_leaves() {
     cluster.hub.heal();
     let away = MemberChange::new().remove(WITNESS);
     reduce_voters(cluster.at(leader), away);
-    until("the witness stops", || witness.status().stopped);
+    until_some("the witness stops", || witness.status().stopped);
 }
 
 #[test]
 fn witness_cannot_become_leader_or_only_voter() {
-    let three = Three::new();
-    let leader = three.leader();
-    let witness = &three.witness;
-    propose(three.at(leader), 1);
+    let hosts = Hosts::new();
+    let ([leader, _other], witness) = start_cluster(&hosts);
+    propose(&leader, 1);
     let id = ReplicaId(WITNESS);
-    let to = |id: u64| outcome(three.at(leader).transfer_leadership(Some(ReplicaId(id))));
+    let to = |id: u64| outcome(leader.transfer_leadership(Some(ReplicaId(id))));
     assert!(matches!(to(WITNESS), Err(TransferError::Invalid(text)) if text.contains("a witness")));
     assert!(
         matches!(to(9), Err(TransferError::Invalid(text)) if text.contains("9 is not a voter"))
@@ -272,21 +214,14 @@ fn inconsistent_witness_settings_are_rejected() {
 /// The stored membership, rather than the settings, determines whether a member is a witness.
 #[test]
 fn member_cannot_switch_between_witness_and_full_replica() {
-    let _time = VirtualTime::start();
-    let dir = Dir::new("stays-a-witness");
-    let members = members(3);
-    let replicas = [1, 2].map(|id| full(id, &members, &dir.0));
-    let witness = witness(&members, &dir.0);
-    await_entry(&witness);
+    let hosts = Hosts::new();
+    let replicas = [1, 2].map(|id| start_full(&hosts, id));
+    let witness = start_witness(&hosts);
     replicas.iter().for_each(await_entry);
     stop(replicas);
     outcome(witness.stop()).expect("witness should stop cleanly");
-    let at = |id: u64| {
-        test_builder(id)
-            .idle(&members[id as usize - 1].1)
-            .data_dir(dir.0.join(id.to_string()))
-    };
-    let error = at(3)
+    let error = hosts
+        .idle(3)
         .start(Journal::default)
         .and_then(await_start)
         .map(drop)
@@ -301,9 +236,8 @@ fn member_cannot_switch_between_witness_and_full_replica() {
         ),
         "{error}"
     );
-    let builder = test_builder(1).idle(&members[0].1);
-    let error = builder
-        .data_dir(dir.0.join("1"))
+    let error = hosts
+        .idle(1)
         .start_witness()
         .and_then(await_start)
         .map(drop);
@@ -318,7 +252,7 @@ fn member_cannot_switch_between_witness_and_full_replica() {
         ),
         "{error}"
     );
-    let error = recover_cluster(dir.0.join("3"), &Recovery::accept_data_loss());
+    let error = recover_cluster(hosts.data(3), &Recovery::accept_data_loss());
     let error = error.expect_err("a witness should not be recoverable");
     assert!(matches!(error, RecoverError::Witness { .. }), "{error}");
 }
@@ -342,8 +276,7 @@ fn replica_added_with_wrong_kind_is_rejected() {
 /// had caught up, so its log does not include the removal and still lists the id as a full replica.
 #[test]
 fn witness_starts_with_membership_of_former_replica() {
-    let _time = VirtualTime::start();
-    let dir = Dir::new("former-replica");
+    let hosts = Hosts::new();
     let identity = Identity {
         cluster: 7,
         replica: ReplicaId(WITNESS),
@@ -374,13 +307,17 @@ fn witness_starts_with_membership_of_former_replica() {
         base: Some(Box::new(base)),
         entries: [].into(),
     };
-    let opened = Wal::open(Arc::new(RealDisk), &dir.0, Options::default(), &identity);
+    let opened = Wal::open(
+        Arc::new(RealDisk),
+        &hosts.data(WITNESS),
+        Options::default(),
+        &identity,
+    );
     let (mut log, _) = opened.expect("log should open");
     log.append(&[&write]).expect("append should succeed");
     drop(log);
-    test_builder(WITNESS)
+    hosts
         .idle(WITNESS)
-        .data_dir(&dir.0)
         .start_witness()
         .and_then(await_start)
         .expect("witness should restart");

@@ -1,16 +1,15 @@
 //! Loopback endpoints that record what they receive.
 #![allow(dead_code, missing_docs)] // each test file uses only a subset
 
-use std::io::{self, Write as _};
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::io;
 use std::sync::{Arc, Condvar, Mutex};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use littleraft_core::message::{AppendEntries, Body, Content, InstallSnapshot, Stamp};
 use littleraft_core::{Entry, EntryKind, LogId, MemberId, Message, SnapshotMeta};
 use littleraft_net::{Handler, Listener, Options, Rejection, Tcp};
+use littleraft_test_support::Watchdog;
 
 pub const CLUSTER: u64 = 7;
 /// The timeout for every expected event. It only detects hangs.
@@ -98,35 +97,12 @@ pub fn address(listener: &Listener) -> String {
     listener.local_addr().to_string()
 }
 
-/// A watchdog for the test that holds it. If the test times out, for example because `stop` never
-/// returns, the watchdog prints a message and exits the process.
-pub struct Bound(Option<Sender<()>>);
-
-impl Bound {
-    pub fn new() -> Self {
-        const LIMIT: Duration = Duration::from_secs(300);
-        let (alive, ended) = channel::<()>();
-        let test = thread::current().name().unwrap_or("a test").to_owned();
-        thread::spawn(move || {
-            if ended.recv_timeout(LIMIT) == Err(RecvTimeoutError::Timeout) {
-                // Write directly to stderr, because the test harness would hide captured output.
-                let _ = writeln!(
-                    io::stderr(),
-                    "test hung: {test} did not finish within {LIMIT:?}"
-                );
-                std::process::exit(101);
-            }
-        });
-        Self(Some(alive))
-    }
-}
-
 pub struct End {
     pub tcp: Tcp,
     pub recorder: Arc<Recorder>,
     pub address: String,
     /// Declared last so that it is dropped last.
-    _bound: Bound,
+    _watchdog: Watchdog,
 }
 
 impl End {
@@ -151,7 +127,7 @@ pub fn start(listener: Listener) -> End {
         tcp,
         recorder,
         address,
-        _bound: Bound::new(),
+        _watchdog: Watchdog::start(),
     }
 }
 
@@ -219,14 +195,5 @@ pub fn number(message: &Message) -> u64 {
         Body::AppendEntries(append) => append.stamp.number,
         Body::InstallSnapshot(piece) => piece.offset,
         other => panic!("unexpected message: {other:?}"),
-    }
-}
-
-/// Polls until `is_so` returns `true`. [`Recorder::wait`] is faster for handler events.
-pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let end = Instant::now() + TIMEOUT;
-    while !is_so() {
-        assert!(Instant::now() < end, "timed out waiting until {what}");
-        thread::sleep(Duration::from_millis(5));
     }
 }

@@ -10,7 +10,7 @@ use littleraft::{Builder, Replica};
 
 use self::releases::{Account, New, Old, Release};
 use crate::common::hosts::{Hosts, await_stop, read};
-use crate::common::{VirtualTime, outcome, short_timing, stop, test_builder, until};
+use crate::common::{VirtualTime, outcome, short_timing, stop, test_builder, until_some};
 
 const GUIDE: &str = include_str!("../../../guide/state-machine.md");
 const CHANGED_DEFAULT: &str = "Change the `Default` of the state";
@@ -147,7 +147,7 @@ fn unknown_field_in_a_received_snapshot_starts_no_repair() {
     let new = [1, 2].map(|id| start(&hosts, hosts.initial(id, 2)));
     outcome(new[0].propose(New::AddField { bonus: Some(7) })).unwrap();
     for replica in &new {
-        until("the log is compacted", || {
+        until_some("the log is compacted", || {
             outcome(replica.propose(New::One)).unwrap();
             outcome(replica.take_snapshot()).unwrap();
             outcome(replica.export_entries(1, 1)).err()
@@ -315,7 +315,7 @@ impl Cluster {
     /// Waits until each replica has the state that the acknowledged commands imply, or an error.
     fn check<C: Release>(&self, replicas: &Replicas<C>) -> Result<(), Failure> {
         for replica in replicas.0.values() {
-            until("the replica has applied the log or failed", || {
+            until_some("the replica has applied the log or failed", || {
                 let status = replica.status();
                 match (status.apply_error, status.stopped) {
                     (Some(error), _) => Some(Err(Failure::of::<C>(error))),

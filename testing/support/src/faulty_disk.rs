@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use littleraft::disk::{Disk, DiskFile, DiskLock, MemoryDisk, RealDisk};
+use littleraft_wal::{Disk, DiskFile, DiskLock, MemoryDisk, RealDisk};
 
 type AppendHook = Box<dyn Fn(&[u8]) -> io::Result<()> + Send + Sync>;
 
