@@ -1,5 +1,6 @@
 //! Compares the checker with a brute-force oracle on thousands of small histories.
 
+use fastrand::Rng;
 use littleraft_history::{Call, Content, Operation, check};
 
 const HISTORIES: u64 = 50_000;
@@ -8,7 +9,7 @@ const HISTORIES: u64 = 50_000;
 fn checker_agrees_with_brute_force() {
     let mut rejected = 0;
     for seed in 0..HISTORIES {
-        let history = random_history(&mut Random(seed));
+        let history = random_history(&mut Rng::with_seed(seed));
         let expected = any_order_explains(&history, Content(None), &mut Vec::new());
         let found = check(history.clone());
         assert_eq!(
@@ -71,16 +72,16 @@ fn step(operation: &Operation, content: Content) -> Option<Content> {
 
 /// Returns a random history of up to six operations that use only a few distinct values. Many
 /// operations overlap, some write the same value, and some have an unknown outcome.
-fn random_history(random: &mut Random) -> Vec<Operation> {
-    let count = 1 + random.below(6);
+fn random_history(random: &mut Rng) -> Vec<Operation> {
+    let count = random.u64(1..=6);
     (0..count)
         .map(|client| random_operation(random, client))
         .collect()
 }
 
-fn random_operation(random: &mut Random, client: u64) -> Operation {
-    let value = 1 + random.below(3);
-    let call = match random.below(3) {
+fn random_operation(random: &mut Rng, client: u64) -> Operation {
+    let value = random.u64(1..=3);
+    let call = match random.u64(..3) {
         0 => Call::Get,
         1 => Call::Put { value },
         _ => Call::Swap {
@@ -88,33 +89,20 @@ fn random_operation(random: &mut Random, client: u64) -> Operation {
             value,
         },
     };
-    let called = random.below(12);
-    let has_completed = random.below(4) > 0;
-    let reports_content = call == Call::Get || random.below(2) == 0;
+    let called = random.u64(..12);
+    let has_completed = random.u64(..4) > 0;
+    let reports_content = call == Call::Get || random.bool();
     Operation {
         client,
         key: "k".into(),
         call,
         called,
-        ended: has_completed.then(|| called + random.below(8)),
+        ended: has_completed.then(|| called + random.u64(..8)),
         found: (has_completed && reports_content).then(|| random_content(random)),
     }
 }
 
-fn random_content(random: &mut Random) -> Content {
-    let value = random.below(4);
+fn random_content(random: &mut Rng) -> Content {
+    let value = random.u64(..4);
     Content((value > 0).then_some(value))
-}
-
-/// The SplitMix64 random number generator.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % bound
-    }
 }

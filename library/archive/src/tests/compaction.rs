@@ -23,12 +23,13 @@ fn simulate(segment_interval: u64, duration: u64) -> Simulated {
 fn simulated_day_is_compacted_despite_crashes() {
     let interval = env::var_os("ARCHIVE_FULL_RATE").map_or(MINUTE, |_| SECOND / 2);
     let mut day = Simulated::new(interval);
+    let mut random = fastrand::Rng::with_seed(0);
     let mut crashes = 0;
-    for hour in 0..24 {
+    for _ in 0..24 {
         day.run(HOUR);
         // Each segment needs at least a download and a deletion, so the first attempt crashes.
-        for attempt in 0..3 {
-            let operations = hash((hour, attempt)) % (HOUR / interval);
+        for _ in 0..3 {
+            let operations = random.u64(..HOUR / interval);
             crashes += usize::from(day.store.crash_after(operations, || day.merge()).is_err());
         }
         day.assert_restores(day.end.until);
@@ -39,8 +40,8 @@ fn simulated_day_is_compacted_despite_crashes() {
     println!("{writes} writes, {crashes} crashes, {objects} objects");
     assert!(crashes >= 24 && objects < 1_500);
     assert_eq!(day.objects("/log/2").len() as u64, 5 * MINUTE / interval);
-    for point in 0..20 {
-        day.assert_restores(START + hash((day.id, point)) % DAY);
+    for _ in 0..20 {
+        day.assert_restores(START + fastrand::u64(..DAY));
     }
     day.archive.verify().unwrap();
 }

@@ -3,7 +3,6 @@
 use littleraft_tools::restore::Restoration;
 use tempfile::TempDir;
 
-use super::simulated::hash;
 use super::store::Fault;
 use super::*;
 use crate::timeline::Timeline;
@@ -126,10 +125,11 @@ fn run(seed: u64) {
         let replayed = replay(&archive, RecoveryTarget::At(oldest));
         matches!(replayed, Err(ArchiveError::TargetNotFound(_)))
     };
+    let mut random = fastrand::Rng::with_seed(seed);
     let started_at = Instant::now();
     for step in (0..).take_while(|step| *step < 8 || !is_expired()) {
         assert!(started_at.elapsed() < 5 * TIMEOUT, "nothing has expired");
-        let choose = |what: &str, count: u64| hash((seed, step, what)) % count;
+
         host.store.fail(Fault::Offline);
         host.member.write("perhaps lost");
         host.kill();
@@ -139,10 +139,10 @@ fn run(seed: u64) {
             Fault::PartsRejected,
             Fault::Offline,
         ];
-        let fault = faults[choose("fault", 4) as usize];
+        let fault = random.choice(faults).unwrap();
         host = Host::start(&store, SHORT, fault);
         assert!(host.member.list().0.starts_with(&latest.0));
-        for write in 0..=choose("writes", 3) {
+        for write in 0..=random.u8(..3) {
             let time = host.member.write(&format!("{step}.{write}"));
             if fault != Fault::Offline {
                 host.member.flush();

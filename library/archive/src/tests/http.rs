@@ -187,8 +187,9 @@ fn large_upload_gets_more_time() {
 }
 
 fn incompressible(bytes: usize) -> Vec<u8> {
-    let words = (0..).flat_map(|at: u64| super::simulated::hash(at).to_le_bytes());
-    words.take(bytes).collect()
+    let mut content = vec![0; bytes];
+    fastrand::Rng::with_seed(0).fill(&mut content);
+    content
 }
 
 #[test]

@@ -25,7 +25,7 @@ pub const DAY: u64 = 24 * HOUR;
 pub const START: u64 = 19_000 * DAY;
 const WRITES_PER_SEGMENT: u64 = 5;
 
-pub fn hash(value: impl Hash) -> u64 {
+fn hash(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()

@@ -142,11 +142,8 @@ fn large_entries_cause_no_transfer() {
 #[test]
 fn equally_erratic_links_cause_no_transfer() {
     let (mut cluster, ..) = start();
-    let mut random = 1;
-    cluster.delay = Box::new(move |_| {
-        random = crc32c::crc32c_append(random, b"next");
-        FAR * u32::from(random % 7 == 0)
-    });
+    let mut random = fastrand::Rng::with_seed(1);
+    cluster.delay = Box::new(move |_| FAR * u32::from(random.u8(..7) == 0));
     cluster.pass(60 * SECOND);
     assert_eq!(transfers(&cluster), []);
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fastrand::Rng;
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply, JoinRequest};
 use littleraft_core::message::Body;
 use littleraft_core::{
@@ -22,15 +23,12 @@ fn member_id(id: u64) -> MemberId {
 /// The directory id and the process id of the node.
 const RANDOM: u64 = 101;
 
-/// A SplitMix64 generator of values that often collide.
-struct Values(u64);
+/// A generator of values that often collide.
+struct Values(Rng);
 
 impl Values {
     fn pick<T, const N: usize>(&mut self, values: [T; N]) -> T {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        values.into_iter().nth((mixed >> 32) as usize % N).unwrap()
+        self.0.choice(values).unwrap()
     }
 
     fn flag(&mut self) -> bool {
@@ -174,7 +172,7 @@ fn run(values: &mut Values) -> Option<State> {
 
 #[test]
 fn arbitrary_join_messages_cause_no_panic() {
-    let mut values = Values(0);
+    let mut values = Values(Rng::with_seed(0));
     let states = Vec::from_iter((0..500).map(|_| run(&mut values)));
     for state in [None, Some(State::PreCandidate), Some(State::Leader)] {
         assert!(states.contains(&state), "no run has ended in {state:?}");
