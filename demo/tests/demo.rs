@@ -71,7 +71,7 @@ impl Running {
     }
 
     /// Waits until the dashboard shows exactly these replicas, all of them as voters.
-    fn shows(&self, expected: &[(&str, Condition)]) {
+    fn await_replicas(&self, expected: &[(&str, Condition)]) {
         let since = littleraft_dashboard::now();
         let deadline = Instant::now() + TIMEOUT;
         for line in self.send("GET /frames", "").lines().map(Result::unwrap) {
@@ -82,8 +82,10 @@ impl Running {
             let voters = frame
                 .replicas
                 .iter()
-                .filter(|one| one.part == MemberRole::Voter);
-            let shown: Vec<_> = voters.map(|one| (&*one.id, one.condition)).collect();
+                .filter(|replica| replica.part == MemberRole::Voter);
+            let shown: Vec<_> = voters
+                .map(|replica| (&*replica.id, replica.condition))
+                .collect();
             if frame.time > since && shown == expected && shown.len() == frame.replicas.len() {
                 return;
             }
@@ -124,16 +126,16 @@ fn buttons_break_and_replace_replicas() {
         ("cut-off", CutOff, "mend"),
         ("kill", Down, "start"),
     ] {
-        demo.shows(&[("1", Runs), ("2", Runs), ("3", Runs)]);
+        demo.await_replicas(&[("1", Runs), ("2", Runs), ("3", Runs)]);
         demo.click(action, "2");
-        demo.shows(&[("1", Runs), ("2", condition), ("3", Runs)]);
+        demo.await_replicas(&[("1", Runs), ("2", condition), ("3", Runs)]);
         demo.click(undo, "2");
     }
     demo.click("add", "");
-    demo.shows(&[("1", Runs), ("2", Runs), ("3", Runs), ("4", Runs)]);
+    demo.await_replicas(&[("1", Runs), ("2", Runs), ("3", Runs), ("4", Runs)]);
     demo.click("kill", "1");
     demo.click("replace", "1");
-    demo.shows(&[("2", Runs), ("3", Runs), ("4", Runs), ("5", Runs)]);
+    demo.await_replicas(&[("2", Runs), ("3", Runs), ("4", Runs), ("5", Runs)]);
     assert!(demo.request("GET /keys/greeting", "").ends_with("hello\n"));
 }
 

@@ -107,7 +107,9 @@ fn dashboards_of_peers_are_merged() {
     let mut frames = frames(addresses[0], "/frames");
     let reporting = |frame: Frame| {
         let replicas = frame.replicas.into_iter();
-        Vec::from_iter(replicas.map(|one| one.condition == Condition::Runs && !one.is_inferred))
+        Vec::from_iter(
+            replicas.map(|replica| replica.condition == Condition::Runs && !replica.is_inferred),
+        )
     };
     assert!(frames.any(|frame| reporting(frame) == [true; 3]));
     replicas[2].stop().wait().unwrap();
@@ -128,8 +130,12 @@ fn joining_replica_is_shown_without_the_reason() {
     let _replica = builder.start(Fragile::default).unwrap();
     let mut frames = frames(address, "/frames")
         .inspect(|frame| assert!(!format!("{frame:?}").contains("secret"), "{frame:?}"));
-    let shows =
-        |frame: &Frame, condition| frame.replicas.iter().any(|one| one.condition == condition);
+    let shows = |frame: &Frame, condition| {
+        frame
+            .replicas
+            .iter()
+            .any(|replica| replica.condition == condition)
+    };
     // The event is the warning that contains the reason.
     assert!(frames.any(|frame| shows(&frame, Condition::Joining) && !frame.events.is_empty()));
     is_ready.store(true, Ordering::Relaxed);
@@ -202,7 +208,12 @@ fn nested_router_shows_a_failure_without_its_data() {
     }
 
     let mut frames = frames(address, "/raft/frames");
-    assert!(frames.any(|frame| frame.replicas.iter().any(|one| one.state == State::Leader)));
+    assert!(frames.any(|frame| {
+        frame
+            .replicas
+            .iter()
+            .any(|replica| replica.state == State::Leader)
+    }));
     replica.propose("a secret".into()).wait().unwrap_err();
     let rest = format!("{:?}", Vec::from_iter(frames));
     assert!(

@@ -68,11 +68,16 @@ fn per_thread_order_is_preserved_under_load() {
             })
         })
         .collect();
-    senders.into_iter().for_each(|it| it.join().unwrap());
+    senders
+        .into_iter()
+        .for_each(|sender| sender.join().unwrap());
     let all = two.recorder.wait_messages((THREADS * EACH) as usize);
     for thread in 0..THREADS {
-        let of_thread = all.iter().map(number).filter(|it| it / EACH == thread);
-        assert!(of_thread.eq(thread * EACH..(thread + 1) * EACH));
+        let numbers = all
+            .iter()
+            .map(number)
+            .filter(|number| number / EACH == thread);
+        assert!(numbers.eq(thread * EACH..(thread + 1) * EACH));
     }
 }
 
@@ -86,8 +91,8 @@ fn large_messages_arrive_intact() {
         let payload: Bytes = (0..size).map(|at: usize| ((at * 31) >> 3) as u8).collect();
         let sent = append(1, 2, number as u64, payload);
         one.send(&two.address, sent.clone());
-        let got = two.recorder.wait_messages(number + 1);
-        assert!(got[number] == sent, "message of {size} bytes differs");
+        let received = two.recorder.wait_messages(number + 1);
+        assert!(received[number] == sent, "message of {size} bytes differs");
     }
 }
 
@@ -106,8 +111,8 @@ fn oversized_message_is_dropped_and_reported() {
 #[test]
 fn full_queue_drops_appends_and_reports_peer() {
     // A peer that completes the handshake and then stops reading, because its handler blocks.
-    struct Stuck(std::sync::Mutex<()>);
-    impl Handler for Stuck {
+    struct Blocking(std::sync::Mutex<()>);
+    impl Handler for Blocking {
         fn deliver(&self, _: littleraft_core::Message) {
             drop(self.0.lock());
         }
@@ -119,16 +124,16 @@ fn full_queue_drops_appends_and_reports_peer() {
         ..Options::default()
     });
     let two = listen();
-    let stuck = Arc::new(Stuck(std::sync::Mutex::new(())));
-    let held = stuck.0.lock().unwrap();
-    let two = two.start(stuck.clone()).unwrap();
+    let handler = Arc::new(Blocking(std::sync::Mutex::new(())));
+    let guard = handler.0.lock().unwrap();
+    let two = two.start(handler.clone()).unwrap();
     let one = start(one);
     let second = two.local_addr().to_string();
     for number in 0..400 {
         one.send(&second, append(1, 2, number, vec![0; 100_000].into()));
     }
     one.wait_unreachable("queue is full", 1);
-    drop(held);
+    drop(guard);
     two.stop();
 }
 
@@ -137,12 +142,12 @@ fn restarted_peer_is_redialed() {
     let (one, two) = pair(Options::default());
     one.send(&two.address, read(1, 2, 1));
     two.recorder.wait_messages(1);
-    let place = two.address.clone();
+    let address = two.address.clone();
     two.tcp.stop();
     drop(two);
     one.wait_unreachable("refused", 1);
-    let again = Tcp::bind(&place, Options::default()).unwrap();
-    let two = start(again);
+    let listener = Tcp::bind(&address, Options::default()).unwrap();
+    let two = start(listener);
     // The restarted peer dials this replica, which signals that it is reachable again.
     two.send(&one.address, read(2, 1, 2));
     one.recorder.wait_messages(1);
@@ -159,10 +164,13 @@ fn unused_address_is_no_longer_dialed() {
         handshake_timeout: NEVER,
         ..Options::default()
     }));
-    let deaf = TcpListener::bind("127.0.0.1:0").unwrap();
-    one.send(&deaf.local_addr().unwrap().to_string(), read(1, 2, 1));
+    let silent_peer = TcpListener::bind("127.0.0.1:0").unwrap();
+    one.send(
+        &silent_peer.local_addr().unwrap().to_string(),
+        read(1, 2, 1),
+    );
     // Only stopping the link ends this dial.
-    let (mut stream, _) = deaf.accept().unwrap();
+    let (mut stream, _) = silent_peer.accept().unwrap();
     io::copy(&mut stream, &mut io::sink()).unwrap();
 }
 
@@ -203,13 +211,16 @@ fn stop_joins_all_threads_promptly() {
         ..Options::default()
     });
     one.send(&two.address, read(1, 2, 1));
-    one.send(&two.address, piece(1, 2, 1, vec![0; 1000].into()));
+    one.send(&two.address, chunk(1, 2, 1, vec![0; 1000].into()));
     two.recorder.wait_messages(2);
     // One connection stalls in its handshake, and one peer never responds to the greeting.
     let _silent = TcpStream::connect(&two.address).unwrap();
-    let deaf = TcpListener::bind("127.0.0.1:0").unwrap();
-    two.send(&deaf.local_addr().unwrap().to_string(), read(2, 3, 1));
-    let (mut greeted, _) = deaf.accept().unwrap();
+    let silent_peer = TcpListener::bind("127.0.0.1:0").unwrap();
+    two.send(
+        &silent_peer.local_addr().unwrap().to_string(),
+        read(2, 3, 1),
+    );
+    let (mut greeted, _) = silent_peer.accept().unwrap();
     greeted.read_exact(&mut [0]).unwrap();
     two.tcp.stop();
     // Every thread held a reference to the handler through the shared state.
@@ -225,7 +236,7 @@ fn blocked_connect_times_out_and_is_interrupted_by_stop() {
     rustix::net::listen(&full, 0).unwrap();
     let address = full.local_addr().unwrap().to_string();
     let _queued = TcpStream::connect(&address).unwrap();
-    let [patient, impatient] = [NEVER, Duration::from_millis(100)].map(|connect_timeout| {
+    let [unlimited, limited] = [NEVER, Duration::from_millis(100)].map(|connect_timeout| {
         let end = start(listen_with(Options {
             connect_timeout,
             idle_timeout: NEVER,
@@ -234,21 +245,21 @@ fn blocked_connect_times_out_and_is_interrupted_by_stop() {
         end.send(&address, read(1, 2, 1));
         end
     });
-    impatient.wait_unreachable("timed out", 3);
-    patient.tcp.stop();
+    limited.wait_unreachable("timed out", 3);
+    unlimited.tcp.stop();
 }
 
 #[test]
 fn snapshot_does_not_delay_messages() {
-    urgent_overtakes(|number, data| piece(1, 2, number, data));
+    assert_urgent_overtakes(|number, data| chunk(1, 2, number, data));
 }
 
 #[test]
 fn entries_do_not_delay_messages() {
-    urgent_overtakes(|number, data| append(1, 2, number, data));
+    assert_urgent_overtakes(|number, data| append(1, 2, number, data));
 }
 
-fn urgent_overtakes(big: impl Fn(u64, Bytes) -> Message) {
+fn assert_urgent_overtakes(large: impl Fn(u64, Bytes) -> Message) {
     const URGENT: u64 = 1000;
     // Blocks the large messages until the urgent one arrives, so that they form a backlog even if
     // the receiver is faster than the sender.
@@ -278,7 +289,7 @@ fn urgent_overtakes(big: impl Fn(u64, Bytes) -> Message) {
     let one = start(one);
     let data = Bytes::from(vec![1; 1 << 20]);
     for number in 0..100 {
-        one.send(&second, big(number, data.clone()));
+        one.send(&second, large(number, data.clone()));
     }
     one.send(&second, read(1, 2, URGENT));
     let all = recorder.wait_messages(101);
@@ -293,10 +304,10 @@ fn stalled_handshake_is_retried() {
         handshake_timeout: Duration::from_secs(1),
         ..Options::default()
     }));
-    let deaf = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = deaf.local_addr().unwrap().to_string();
+    let silent_peer = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent_peer.local_addr().unwrap().to_string();
     one.send(&address, read(1, 2, 1));
     // The links for urgent and bulk messages each dial once, so a third connection is a retry.
-    let _silent = Vec::from_iter(deaf.incoming().take(3));
+    let _silent = Vec::from_iter(silent_peer.incoming().take(3));
     one.recorder.wait_rejection("not completed in time");
 }

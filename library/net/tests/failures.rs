@@ -16,7 +16,7 @@ use common::*;
 
 /// Returns two endpoints. The second one's address is a proxy that forwards 100 KiB/s. Incrementing
 /// the returned epoch makes the proxy discard the data of all existing connections.
-fn pair_with_proxy() -> (End, End, Arc<AtomicUsize>) {
+fn pair_with_proxy() -> (Endpoint, Endpoint, Arc<AtomicUsize>) {
     let options = Options {
         stall_timeout: Duration::from_secs(3),
         idle_timeout: NEVER,
@@ -28,14 +28,14 @@ fn pair_with_proxy() -> (End, End, Arc<AtomicUsize>) {
     let epoch = Arc::new(AtomicUsize::new(0));
     let shared = epoch.clone();
     thread::spawn(move || {
-        for near in proxy.incoming().flatten() {
-            if let Ok(far) = TcpStream::connect(&target) {
+        for client in proxy.incoming().flatten() {
+            if let Ok(server) = TcpStream::connect(&target) {
                 forward(
-                    near.try_clone().unwrap(),
-                    far.try_clone().unwrap(),
+                    client.try_clone().unwrap(),
+                    server.try_clone().unwrap(),
                     shared.clone(),
                 );
-                forward(far, near, shared.clone());
+                forward(server, client, shared.clone());
             }
         }
     });
@@ -86,7 +86,7 @@ fn slow_and_idle_connections_are_kept() {
 }
 
 #[test]
-fn refusal_indicates_a_crash_only_after_the_peer_has_disconnected() {
+fn refused_connection_indicates_a_crash_only_after_the_peer_has_disconnected() {
     let (one, two) = pair(Options {
         idle_timeout: NEVER,
         ..Options::default()
@@ -99,14 +99,14 @@ fn refusal_indicates_a_crash_only_after_the_peer_has_disconnected() {
     one.send(&address, read(1, 2, 1));
     let connections = Vec::from_iter(proxy.incoming().flatten().take(2));
     drop(proxy);
-    for near in &connections {
-        let far = TcpStream::connect(&two.address).unwrap();
+    for client in &connections {
+        let server = TcpStream::connect(&two.address).unwrap();
         forward(
-            near.try_clone().unwrap(),
-            far.try_clone().unwrap(),
+            client.try_clone().unwrap(),
+            server.try_clone().unwrap(),
             Arc::default(),
         );
-        forward(far, near.try_clone().unwrap(), Arc::default());
+        forward(server, client.try_clone().unwrap(), Arc::default());
     }
     until("a message arrives", || {
         one.send(&address, read(1, 2, 1));
@@ -115,7 +115,7 @@ fn refusal_indicates_a_crash_only_after_the_peer_has_disconnected() {
     });
     connections
         .iter()
-        .for_each(|it| drop(it.shutdown(Shutdown::Both)));
+        .for_each(|stream| drop(stream.shutdown(Shutdown::Both)));
     one.wait_unreachable("refused", 8);
     assert_eq!(one.recorder.with(|record| record.crashed.len()), 0);
     drop(two);

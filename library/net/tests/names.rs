@@ -40,7 +40,7 @@ fn await_lookups(name: &str) {
     });
 }
 
-fn endpoint() -> End {
+fn endpoint() -> Endpoint {
     start(listen_with(Options {
         resolve,
         idle_timeout: NEVER,
@@ -49,14 +49,14 @@ fn endpoint() -> End {
 }
 
 /// Waits until both links to `name` are connected to `recipient`.
-fn connect(sender: &End, name: &str, recipient: &End) {
+fn connect(sender: &Endpoint, name: &str, recipient: &Endpoint) {
     let before = recipient.recorder.with(|record| record.messages.len());
     sender.send(name, read(1, 2, 1));
     sender.send(name, append(1, 2, 1, Default::default()));
     recipient.recorder.wait_messages(before + 2);
 }
 
-fn repeat_until_received(sender: &End, name: &str, message: &Message, recipient: &End) {
+fn repeat_until_received(sender: &Endpoint, name: &str, message: &Message, recipient: &Endpoint) {
     until("the message arrives", || {
         sender.send(name, message.clone());
         recipient

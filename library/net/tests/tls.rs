@@ -19,7 +19,7 @@ fn tls(own: &Issued, authority: &Authority) -> Option<Tls> {
     Some(Tls::from_files(&own.certificate, &own.key, authority))
 }
 
-fn pair(first: Option<Tls>, second: Option<Tls>) -> (End, End) {
+fn pair(first: Option<Tls>, second: Option<Tls>) -> (Endpoint, Endpoint) {
     let one = listen().secured_by(first);
     let two = listen().secured_by(second);
     let one = start(one);
@@ -75,13 +75,13 @@ fn invalid_certificate_is_reported_on_both_sides() {
             "see its log for why it rejected",
         ),
     ];
-    for (bad, said_by_good, said_by_bad) in cases {
+    for (bad, good_error, bad_error) in cases {
         let (one, two) = pair(good.clone(), bad);
         two.send(&one.address, read(2, 1, 1));
         one.send(&two.address, read(1, 2, 1));
-        one.recorder.wait_rejection(said_by_good);
-        two.recorder.wait_rejection(said_by_bad);
-        let arrived = |end: &End| end.recorder.with(|record| record.messages.len());
+        one.recorder.wait_rejection(good_error);
+        two.recorder.wait_rejection(bad_error);
+        let arrived = |endpoint: &Endpoint| endpoint.recorder.with(|record| record.messages.len());
         assert_eq!((arrived(&one), arrived(&two)), (0, 0));
     }
 }

@@ -43,26 +43,26 @@ fn frame(payload: &[u8]) -> BytesMut {
     out
 }
 
-fn greeted(to: &End) -> TcpStream {
+fn greeted(to: &Endpoint) -> TcpStream {
     greeted_by(1, to)
 }
 
-fn greeted_by(endpoint: u64, to: &End) -> TcpStream {
+fn greeted_by(endpoint: u64, to: &Endpoint) -> TcpStream {
     let mut stream = TcpStream::connect(&to.address).unwrap();
     stream
         .write_all(&greeting_from(endpoint, WIRE_VERSION))
         .unwrap();
-    is_welcomed(&mut stream);
+    assert_accepted(&mut stream);
     stream
 }
 
-fn is_welcomed(stream: &mut TcpStream) {
-    let mut answer = [0; 21];
-    stream.read_exact(&mut answer).unwrap();
-    assert_eq!((&answer[..4], answer[8]), (&b"LRan"[..], 0));
+fn assert_accepted(stream: &mut TcpStream) {
+    let mut response = [0; 21];
+    stream.read_exact(&mut response).unwrap();
+    assert_eq!((&response[..4], response[8]), (&b"LRan"[..], 0));
 }
 
-fn ends(mut stream: TcpStream) {
+fn assert_closes(mut stream: TcpStream) {
     if let Err(error) = stream.set_read_timeout(Some(TIMEOUT)) {
         // macOS rejects socket options once the connection has been reset.
         assert_eq!(error.kind(), ErrorKind::InvalidInput);
@@ -74,11 +74,11 @@ fn ends(mut stream: TcpStream) {
 }
 
 /// Returns the endpoint under test, and a well-behaved peer.
-fn host() -> (End, End) {
+fn host() -> (Endpoint, Endpoint) {
     host_with(|_| {})
 }
 
-fn host_with(change: fn(&mut Options)) -> (End, End) {
+fn host_with(change: fn(&mut Options)) -> (Endpoint, Endpoint) {
     let mut options = Options {
         max_frame_bytes: 1 << 20,
         idle_timeout: NEVER,
@@ -92,7 +92,7 @@ fn host_with(change: fn(&mut Options)) -> (End, End) {
     (two, three)
 }
 
-fn still_works((two, three): &(End, End)) {
+fn assert_still_works((two, three): &(Endpoint, Endpoint)) {
     let valid = read(3, 2, 99);
     // A message can be lost if its handshake times out.
     until("a valid message arrives", || {
@@ -120,11 +120,11 @@ fn garbage_greeting_closes_connection() {
     let host = host();
     let mut stream = TcpStream::connect(&host.0.address).unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
-    ends(stream);
+    assert_closes(stream);
     host.0
         .recorder
         .wait_rejection("not a Little Raft handshake");
-    still_works(&host);
+    assert_still_works(&host);
 }
 
 #[test]
@@ -140,9 +140,9 @@ fn oversized_or_corrupt_greeting_is_rejected() {
         let host = host();
         let mut stream = TcpStream::connect(&host.0.address).unwrap();
         stream.write_all(&bytes).unwrap();
-        ends(stream);
+        assert_closes(stream);
         host.0.recorder.wait_rejection(text);
-        still_works(&host);
+        assert_still_works(&host);
     }
 }
 
@@ -161,9 +161,9 @@ fn invalid_frame_closes_only_its_connection() {
         let host = host();
         let mut stream = greeted(&host.0);
         stream.write_all(&bytes).unwrap();
-        ends(stream);
+        assert_closes(stream);
         host.0.recorder.wait_rejection(text);
-        still_works(&host);
+        assert_still_works(&host);
     }
 }
 
@@ -172,17 +172,17 @@ fn partial_greeting_and_frame_time_out() {
     let host = host_with(|options| options.handshake_timeout = SHORT);
     let mut stream = TcpStream::connect(&host.0.address).unwrap();
     stream.write_all(&greeting(WIRE_VERSION)[..12]).unwrap();
-    ends(stream);
+    assert_closes(stream);
     host.0.recorder.wait_rejection("not completed in time");
-    still_works(&host);
+    assert_still_works(&host);
     let host = host_with(|options| options.frame_timeout = SHORT);
     let mut stream = greeted(&host.0);
     stream.write_all(&frame(&[0; 900_000])[..30]).unwrap();
-    ends(stream);
+    assert_closes(stream);
     host.0
         .recorder
         .wait_rejection("waiting for the rest of a message");
-    still_works(&host);
+    assert_still_works(&host);
 }
 
 #[test]
@@ -205,8 +205,8 @@ fn slow_sender_times_out() {
         });
         assert!(all.is_err(), "no timeout for {} bytes", bytes.len());
     }
-    still_works(&handshakes);
-    still_works(&frames);
+    assert_still_works(&handshakes);
+    assert_still_works(&frames);
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn concurrent_handshakes_are_limited() {
     let connect = || TcpStream::connect(&host.0.address).unwrap();
     let mut established = greeted(&host.0);
     let mut silent: Vec<_> = (0..64).map(|_| connect()).collect();
-    ends(connect());
+    assert_closes(connect());
     host.0.recorder.wait_rejection("too many connections");
 
     // The limit affects neither established connections nor the handshakes within it.
@@ -226,7 +226,7 @@ fn concurrent_handshakes_are_limited() {
     silent[63]
         .write_all(&greeting_from(2, WIRE_VERSION))
         .unwrap();
-    is_welcomed(&mut silent[63]);
+    assert_accepted(&mut silent[63]);
     greeted_by(3, &host.0);
 }
 
@@ -234,7 +234,7 @@ fn concurrent_handshakes_are_limited() {
 fn connections_are_limited() {
     let host = host_with(|options| options.max_peers = 3);
     let mut open = [1, 2, 3].map(|endpoint| greeted_by(endpoint, &host.0));
-    ends(TcpStream::connect(&host.0.address).unwrap());
+    assert_closes(TcpStream::connect(&host.0.address).unwrap());
     host.0.recorder.wait_rejection("too many connections");
     open[0]
         .write_all(&frame(&read(1, 2, 1).to_bytes()))
@@ -247,7 +247,7 @@ fn connections_are_limited() {
 fn new_connection_replaces_only_that_of_the_same_dialer() {
     let (two, _three) = host();
     let [old, other, new] = [1, 2, 1].map(|endpoint| greeted_by(endpoint, &two));
-    ends(old);
+    assert_closes(old);
     for mut stream in [&other, &new] {
         stream.write_all(&frame(&read(1, 2, 1).to_bytes())).unwrap();
     }
@@ -261,7 +261,7 @@ fn silent_connection_is_closed() {
         idle_timeout: SHORT,
         ..Options::default()
     }));
-    ends(greeted(&two));
+    assert_closes(greeted(&two));
 }
 
 #[test]
@@ -269,10 +269,10 @@ fn other_wire_version_is_rejected_with_reason() {
     let (two, _three) = host();
     let mut stream = TcpStream::connect(&two.address).unwrap();
     stream.write_all(&greeting(WIRE_VERSION + 1)).unwrap();
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).unwrap();
-    assert_eq!((&answer[..4], answer[8]), (&b"LRan"[..], 1));
-    let text = String::from_utf8_lossy(&answer[9..answer.len() - 4]).into_owned();
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).unwrap();
+    assert_eq!((&response[..4], response[8]), (&b"LRan"[..], 1));
+    let text = String::from_utf8_lossy(&response[9..response.len() - 4]).into_owned();
     let expected = format!(
         "wire version {}, but this replica uses {WIRE_VERSION}",
         WIRE_VERSION + 1

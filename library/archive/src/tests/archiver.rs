@@ -72,7 +72,7 @@ fn follower_reports_a_leader_that_archives_elsewhere() {
     let start = |archive: &Archive| archive.write(&leader, QUICK).expect("start");
     // The leader starts without an archive, and then alternates between the follower's archive and
     // a different archive.
-    for (target, is_behind) in [
+    for (target, is_lagging) in [
         (None, true),
         (Some(&archive), false),
         (Some(&other), true),
@@ -85,7 +85,7 @@ fn follower_reports_a_leader_that_archives_elsewhere() {
             let names_url = status
                 .error
                 .is_some_and(|error| error.contains("--archive-url"));
-            status.behind_since.is_some() == is_behind && names_url == is_behind
+            status.behind_since.is_some() == is_lagging && names_url == is_lagging
         });
     }
 }

@@ -112,8 +112,8 @@ fn wiped_member_rejoins_peers_that_start_later() {
         });
         let _peers = [2, 3].map(|id| start(id, "old"));
         until("the member to heal", || {
-            let is_kept = wiped.read(|list| !list.0.is_empty()).wait();
-            is_kept == Ok(true) && wiped.status().is_voter
+            let has_data = wiped.read(|list| !list.0.is_empty()).wait();
+            has_data == Ok(true) && wiped.status().is_voter
         });
     }
 }

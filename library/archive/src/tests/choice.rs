@@ -15,25 +15,25 @@ fn ids(archive: &Archive) -> Vec<TimelineId> {
             .unwrap()
             .0
             .iter()
-            .map(|overview| overview.id),
+            .map(|timeline| timeline.id),
     )
 }
 
 /// Returns the timelines that a replay reports as ambiguous.
-fn choices(archive: &Archive, moment: RecoveryTarget<List>) -> Vec<TimelineId> {
-    match replay(archive, moment) {
+fn choices(archive: &Archive, target: RecoveryTarget<List>) -> Vec<TimelineId> {
+    match replay(archive, target) {
         Err(ArchiveError::Ambiguous(listed)) => {
-            listed.0.iter().map(|overview| overview.id).collect()
+            listed.0.iter().map(|timeline| timeline.id).collect()
         }
         other => panic!("{other:?}"),
     }
 }
 
-fn restore(archive: &Archive, moment: RecoveryTarget<List>) -> (Member, TempDir) {
+fn restore(archive: &Archive, target: RecoveryTarget<List>) -> (Member, TempDir) {
     let temporary = TempDir::new().unwrap();
     let member = Restoration::new(1, [(1, "")], "");
     let dir = temporary.path().join("data");
-    let past = archive.replay(|| Ok(List::default()), moment).unwrap();
+    let past = archive.replay(|| Ok(List::default()), target).unwrap();
     past.restore(&dir, member, &List::default()).unwrap();
     let member = Member::start(alone().data_dir(dir), archive, QUICK);
     (member.flushed(), temporary)

@@ -16,13 +16,13 @@ fn assert_recovers_from(fault: Fault, error: Option<&str>) {
     until("the status to report the fault", || {
         member.write("more");
         let status = member.archiver.status();
-        let says = |error| {
+        let mentions = |error| {
             status
                 .error
                 .as_ref()
                 .is_some_and(|message| message.contains(error))
         };
-        status.behind_since.is_some_and(|since| since >= before) && error.is_none_or(says)
+        status.behind_since.is_some_and(|since| since >= before) && error.is_none_or(mentions)
     });
     store.fail(Fault::None);
     let all = member.list();
@@ -64,7 +64,7 @@ fn wrong_credentials_do_not_block_writes() {
 
 #[test]
 fn lost_store_responses_do_not_duplicate_entries() {
-    assert_recovers_from(Fault::LostAnswers, Some("timed out"));
+    assert_recovers_from(Fault::LostResponses, Some("timed out"));
 }
 
 #[test]
@@ -75,11 +75,11 @@ fn long_upload_survives_segment_failures() {
     let first = member.archiver.status().last_snapshot;
     drop(member.archiver);
     store.fail(Fault::Unsteady);
-    let often = Settings {
+    let frequent = Settings {
         snapshot_interval: Duration::ZERO,
         ..QUICK
     };
-    let member = Member::of(member.replica, &archive, often);
+    let member = Member::of(member.replica, &archive, frequent);
     until("the next snapshot", || {
         member.write("");
         std::thread::sleep(QUICK.max_lag);
@@ -206,12 +206,12 @@ fn lost_segment_is_a_gap() {
             .revision(),
         1
     );
-    for moment in [
+    for target in [
         RecoveryTarget::At(lost),
         RecoveryTarget::Revision(3, List::revision),
         RecoveryTarget::Newest,
     ] {
-        let rejected = replay(&archive, moment);
+        let rejected = replay(&archive, target);
         assert!(
             matches!(rejected, Err(ArchiveError::Gap { until: None, .. })),
             "{rejected:?}"
@@ -229,11 +229,11 @@ fn corrupt_last_segment_blocks_neither_restores_nor_next_writer() {
     };
     drop(archiver);
     let last = segments(&archive).remove(segments(&archive).len() - 1);
-    let whole = store.clone();
-    let damage = async move { whole.put(&last.into(), "garbage".into()).await };
+    let objects = store.clone();
+    let corrupt = async move { objects.put(&last.into(), "garbage".into()).await };
     archive
         .bucket
-        .wait(damage)
+        .wait(corrupt)
         .expect("task should run")
         .expect("put should succeed");
 

@@ -199,9 +199,9 @@ fn archive() -> (Arc<FaultyStore>, Archive) {
     )
 }
 
-fn replay(archive: &Archive, moment: RecoveryTarget<List>) -> Result<List, ArchiveError> {
+fn replay(archive: &Archive, target: RecoveryTarget<List>) -> Result<List, ArchiveError> {
     Ok(archive
-        .replay(|| Ok(List::default()), moment)?
+        .replay(|| Ok(List::default()), target)?
         .machine()
         .clone())
 }
@@ -211,7 +211,7 @@ fn spans(archive: &Archive) -> Vec<Vec<Span>> {
     let timelines = archive.contents().expect("listing should succeed").0;
     timelines
         .into_iter()
-        .map(|overview| overview.spans)
+        .map(|timeline| timeline.spans)
         .collect()
 }
 

@@ -74,8 +74,8 @@ fn every_time_and_revision_is_restored_across_leaders_and_snapshots() {
 #[test]
 fn target_outside_archive_is_rejected() {
     let (_, archive) = archive();
-    let rejection = |moment| {
-        replay(&archive, moment)
+    let rejection = |target| {
+        replay(&archive, target)
             .expect_err("replay should fail")
             .to_string()
     };
@@ -168,11 +168,11 @@ fn time_after_the_cluster_stopped_is_rejected() {
 #[test]
 fn last_writes_are_archived_on_stop() {
     let (_, archive) = archive();
-    let seldom = Settings {
+    let infrequent = Settings {
         max_lag: Duration::from_secs(3_600),
         ..QUICK
     };
-    let member = Member::start(alone().disk(MemoryDisk::new()), &archive, seldom).flushed();
+    let member = Member::start(alone().disk(MemoryDisk::new()), &archive, infrequent).flushed();
     member.write("last");
     member.stop();
     assert_eq!(

@@ -9,11 +9,11 @@ use super::*;
 /// Returns an archive with at least two snapshots, and its final state.
 fn with_snapshots() -> (Arc<FaultyStore>, Archive, List) {
     let (store, archive) = archive();
-    let often = Settings {
+    let frequent = Settings {
         snapshot_interval: Duration::ZERO,
         ..QUICK
     };
-    let member = Member::start(alone().disk(MemoryDisk::new()), &archive, often).flushed();
+    let member = Member::start(alone().disk(MemoryDisk::new()), &archive, frequent).flushed();
     let written = member.archive(&"three parts ".repeat(200));
     for _ in 0..2 {
         let last = member.archiver.status().last_snapshot.max(Some(written));

@@ -64,18 +64,19 @@ fn pruning_keeps_every_retained_time_restorable() {
 fn old_timeline_is_pruned_only_once_successor_outlives_retention() {
     let (_, archive) = archive();
     let retention = Duration::from_secs(1);
-    let dead = start(&archive, Settings { retention, ..QUICK });
-    let died = dead.archive("the only copy");
-    dead.stop();
+    let old = start(&archive, Settings { retention, ..QUICK });
+    let stopped_at = old.archive("the only copy");
+    old.stop();
     until("the timeline to expire", || {
-        died.elapsed()
+        stopped_at
+            .elapsed()
             .is_ok_and(|age| age > retention + QUICK.max_lag * 5)
     });
 
     let started_at = Instant::now();
     let _successor = start(&archive, SHORT);
     until("the timeline to be pruned", || {
-        replay(&archive, RecoveryTarget::At(died)).is_err()
+        replay(&archive, RecoveryTarget::At(stopped_at)).is_err()
     });
     assert!(
         started_at.elapsed() >= retention,
@@ -171,10 +172,10 @@ fn pruning_keeps_the_last_clock_sample_before_the_oldest_segment() {
     put(1);
     let member = Member::of(replica, &archive, SHORT).flushed();
     put(2);
-    let kept = || archive.bucket.samples(timeline).unwrap();
+    let remaining = || archive.bucket.samples(timeline).unwrap();
     until("the oldest sample to be pruned", || {
-        !kept().contains(&samples[0])
+        !remaining().contains(&samples[0])
     });
     member.stop();
-    assert_eq!(kept(), samples[1..]);
+    assert_eq!(remaining(), samples[1..]);
 }

@@ -22,7 +22,7 @@ pub enum Fault {
     WrongCredentials,
     NoBucket,
     /// Writes take effect, but their responses are lost.
-    LostAnswers,
+    LostResponses,
     Unconditional,
     /// Snapshot parts are uploaded slowly, and a third of all other writes fail.
     Unsteady,
@@ -93,8 +93,8 @@ impl FaultyStore {
 }
 
 fn spend(budget: &Mutex<Option<u64>>) -> Result<()> {
-    if let Some(left) = &mut *budget.lock().unwrap() {
-        *left = left
+    if let Some(remaining) = &mut *budget.lock().unwrap() {
+        *remaining = remaining
             .checked_sub(1)
             .ok_or_else(|| generic(io::ErrorKind::Interrupted))?;
     }
@@ -156,7 +156,7 @@ impl ObjectStore for FaultyStore {
         };
         let written = self.objects.put_opts(path, payload, options).await;
         match self.fault() {
-            Fault::LostAnswers => Err(generic(io::ErrorKind::TimedOut)),
+            Fault::LostResponses => Err(generic(io::ErrorKind::TimedOut)),
             _ => written,
         }
     }

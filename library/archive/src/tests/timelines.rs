@@ -15,7 +15,7 @@ fn timelines(archive: &Archive) -> Vec<TimelineId> {
         .expect("listing should succeed")
         .0
         .iter()
-        .map(|overview| overview.id)
+        .map(|timeline| timeline.id)
         .collect()
 }
 
@@ -60,9 +60,9 @@ fn two_restores_of_same_time_get_separate_timelines() {
     for (cluster, timeline) in clusters.iter().zip(timelines(&archive)) {
         assert_eq!(newest_of(&archive, timeline), cluster.list());
     }
-    for moment in [RecoveryTarget::At(now), RecoveryTarget::Newest] {
+    for target in [RecoveryTarget::At(now), RecoveryTarget::Newest] {
         assert!(matches!(
-            replay(&archive, moment),
+            replay(&archive, target),
             Err(ArchiveError::Ambiguous(..))
         ));
     }
@@ -76,9 +76,9 @@ fn other_members_restore_from_first_members_timeline() {
     let good = old.archive("good");
     old.archive("a mistake");
     let members = [(1, "1"), (2, "2")];
-    let restore = |id: u64, token: &str, moment| {
+    let restore = |id: u64, token: &str, target| {
         let member = Restoration::new(id, members, "").cluster_token(token);
-        let past = archive.replay(|| Ok(List::default()), moment)?;
+        let past = archive.replay(|| Ok(List::default()), target)?;
         past.restore(dir.path().join(id.to_string()), member, &List::default())
     };
     restore(1, "", RecoveryTarget::Newest).expect("restore should succeed");

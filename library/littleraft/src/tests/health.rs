@@ -8,7 +8,7 @@ use littleraft_core::{Change, ReplicaId, Role, State};
 use super::fixture::{Cluster, ELECTION, FOREVER, Operation, SECOND, id};
 use crate::status::Event;
 
-const FAR: Duration = Duration::from_millis(150);
+const LATENCY: Duration = Duration::from_millis(150);
 
 /// Returns a cluster whose members have measured each other, its leader and one follower.
 fn start() -> (Cluster, usize, usize) {
@@ -36,9 +36,9 @@ fn hang(cluster: &mut Cluster, nodes: &[usize]) {
 }
 
 /// Delays the messages from and to one node, and no others.
-fn move_away(cluster: &mut Cluster, node: usize) {
+fn add_latency(cluster: &mut Cluster, node: usize) {
     cluster.delay = Box::new(move |message| {
-        FAR * u32::from([message.from.replica, message.to.replica].contains(&id(node)))
+        LATENCY * u32::from([message.from.replica, message.to.replica].contains(&id(node)))
     });
 }
 
@@ -59,7 +59,7 @@ fn prefer(cluster: &mut Cluster, node: usize) {
 #[test]
 fn distant_leader_is_replaced_once() {
     let (mut cluster, leader, _) = start();
-    move_away(&mut cluster, leader);
+    add_latency(&mut cluster, leader);
     cluster.pass(3 * SECOND);
     assert_eq!(transfers(&cluster), []);
     let successor = cluster.await_successor(leader);
@@ -73,7 +73,7 @@ fn distant_leader_is_replaced_once() {
 #[test]
 fn priority_takes_precedence_over_distance() {
     let (mut cluster, _, follower) = start();
-    move_away(&mut cluster, follower);
+    add_latency(&mut cluster, follower);
     cluster.pass(12 * SECOND);
     prefer(&mut cluster, follower);
     cluster.pass(20 * SECOND);
@@ -97,7 +97,7 @@ fn slowness_that_follows_the_leader_backs_off() {
     let (mut cluster, ..) = start();
     for _ in 0..200 {
         if let Some(leader) = cluster.find_leader() {
-            move_away(&mut cluster, leader);
+            add_latency(&mut cluster, leader);
         }
         cluster.pass(SECOND);
     }
@@ -119,7 +119,7 @@ fn priority_returns_leadership_only_after_ten_healthy_seconds() {
 #[test]
 fn membership_change_postpones_a_transfer() {
     let (mut cluster, leader, follower) = start();
-    move_away(&mut cluster, leader);
+    add_latency(&mut cluster, leader);
     cluster
         .change(leader, Change::SetMetadata(id(follower), "x".into()))
         .unwrap();
@@ -130,20 +130,20 @@ fn membership_change_postpones_a_transfer() {
 #[test]
 fn large_entries_cause_no_transfer() {
     let (mut cluster, leader, follower) = start();
-    move_away(&mut cluster, leader);
+    add_latency(&mut cluster, leader);
     for _ in 0..50 {
         drop(cluster.nodes[leader].propose("x".repeat(64 << 10)));
         cluster.pass(SECOND / 5);
     }
     assert_eq!(transfers(&cluster), []);
-    assert!(cluster.nodes[follower].status().election_timeout >= 8 * FAR);
+    assert!(cluster.nodes[follower].status().election_timeout >= 8 * LATENCY);
 }
 
 #[test]
 fn equally_erratic_links_cause_no_transfer() {
     let (mut cluster, ..) = start();
     let mut random = fastrand::Rng::with_seed(1);
-    cluster.delay = Box::new(move |_| FAR * u32::from(random.u8(..7) == 0));
+    cluster.delay = Box::new(move |_| LATENCY * u32::from(random.u8(..7) == 0));
     cluster.pass(60 * SECOND);
     assert_eq!(transfers(&cluster), []);
 }
@@ -216,16 +216,16 @@ fn distant_leader_does_not_raise_the_timeout_of_a_possible_successor() {
         cluster.propose(leader, "x".repeat(1_000)).unwrap();
         cluster.nodes[full].count_events(|event| matches!(event, Event::DiskFull)) > 0
     });
-    move_away(&mut cluster, leader);
+    add_latency(&mut cluster, leader);
     cluster.pass(3 * SECOND);
-    assert!(cluster.nodes[full].status().election_timeout >= 8 * FAR);
+    assert!(cluster.nodes[full].status().election_timeout >= 8 * LATENCY);
     assert_eq!(cluster.nodes[follower].status().election_timeout, ELECTION);
 }
 
 #[test]
 fn timeout_rises_visibly_and_recovers_quickly() {
     let (mut cluster, _, follower) = start();
-    cluster.delay = Box::new(|_| FAR);
+    cluster.delay = Box::new(|_| LATENCY);
     cluster.pass(10 * SECOND);
     let events = cluster.nodes[follower].events.iter();
     assert_eq!(

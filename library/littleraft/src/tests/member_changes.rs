@@ -116,8 +116,8 @@ fn add_reports_member_that_never_starts() {
 fn no_quorum_error_names_unreachable_members() {
     let error = ChangeError::NoQuorum(vec![ReplicaId(3), ReplicaId(5)]);
     let text = MembersError::Rejected(error).to_string();
-    let begin = "there would be no quorum without replica 3, replica 5 (unreachable";
-    assert!(text.starts_with(begin), "{text}");
+    let prefix = "there would be no quorum without replica 3, replica 5 (unreachable";
+    assert!(text.starts_with(prefix), "{text}");
 }
 
 #[test]

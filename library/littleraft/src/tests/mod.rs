@@ -1,4 +1,4 @@
-//! Deterministic tests of whole replicas, on virtual time.
+//! Deterministic tests of complete replicas, on virtual time.
 
 mod applier;
 mod backpressure;

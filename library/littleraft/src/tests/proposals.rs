@@ -192,7 +192,7 @@ fn replaced_command_does_not_get_another_response() {
 #[test]
 fn commit_in_the_same_term_does_not_resend_commands() {
     let mut follower = Follower::new();
-    let _waits = ["a", "b"].map(|command| follower.propose(command));
+    let _pending = ["a", "b"].map(|command| follower.propose(command));
     let [a, _] = follower.forwarded(["a", "b"]);
     follower.append(&[&a], 1);
     follower.forwarded([]);
@@ -201,7 +201,7 @@ fn commit_in_the_same_term_does_not_resend_commands() {
 #[test]
 fn lost_forward_is_detected_by_next_proposal_or_noop() {
     let mut follower = Follower::new();
-    let _waits = ["a", "b", "c"].map(|command| follower.propose(command));
+    let _pending = ["a", "b", "c"].map(|command| follower.propose(command));
     let [a, b, c] = follower.forwarded(["a", "b", "c"]);
     assert_eq!([b.proposal.after, c.proposal.after], [a.number, b.number]);
     let gap = Body::ForwardRejected(c.number, Rejection::Gap(a.number));
@@ -224,7 +224,7 @@ fn lost_forward_is_detected_by_next_proposal_or_noop() {
 #[test]
 fn each_gap_halves_the_number_of_forwarded_commands() {
     let mut follower = Follower::new();
-    let _waits = ["a", "b", "c", "d"].map(|command| follower.propose(command));
+    let _pending = ["a", "b", "c", "d"].map(|command| follower.propose(command));
     let [.., d] = follower.forwarded(["a", "b", "c", "d"]);
     follower.receive(Body::ForwardRejected(d.number, Rejection::Gap(0)));
     let [_, b] = follower.forwarded(["a", "b"]);
@@ -238,7 +238,7 @@ fn each_gap_halves_the_number_of_forwarded_commands() {
 fn prefix_collision_changes_the_prefix() {
     let mut follower = Follower::new();
     let pending = follower.propose("ours");
-    let _waits = follower.propose("next");
+    let _pending = follower.propose("next");
     let [ours, next] = follower.forwarded(["ours", "next"]);
     let proposal = littleraft_core::Proposal::command(crc32c::crc32c(b"theirs"), "theirs".into());
     follower.append(&[&Forward { proposal, ..ours }], 1);
@@ -246,8 +246,8 @@ fn prefix_collision_changes_the_prefix() {
     // The first rejection is lost.
     follower.receive(Body::ForwardRejected(next.number, Rejection::PrefixInUse));
     follower.pass(20 * TICK);
-    let [again, _] = follower.forwarded(["ours", "next"]);
-    assert_ne!(prefix_of(again.number), prefix_of(ours.number));
+    let [resent, _] = follower.forwarded(["ours", "next"]);
+    assert_ne!(prefix_of(resent.number), prefix_of(ours.number));
 }
 
 #[test]
@@ -265,7 +265,7 @@ fn timeout_is_unknown_only_if_the_command_was_sent() {
     follower.commit();
     follower.forwarded(["a"]);
     // Both commands have released their share of the limit.
-    let _fit = [(); 15].map(|()| follower.propose("c"));
+    let _accepted = [(); 15].map(|()| follower.propose("c"));
     follower.forwarded(["c"; 15]);
 }
 
@@ -288,7 +288,7 @@ fn command_covered_by_a_snapshot_is_unknown_and_not_resent() {
 #[test]
 fn snapshot_of_a_later_term_resends_commands_after_it() {
     let mut follower = Follower::new();
-    let _waits = ["a", "b"].map(|command| follower.propose(command));
+    let _pending = ["a", "b"].map(|command| follower.propose(command));
     let [a, b] = follower.forwarded(["a", "b"]);
     follower.append(&[&a, &b], 0);
     follower.term += 1;
@@ -329,11 +329,11 @@ fn permanent_rejection_also_fails_later_commands() {
 #[test]
 fn commands_beyond_the_limit_are_rejected() {
     let mut follower = Follower::new();
-    let _fit = [(); 15].map(|()| follower.propose("a"));
+    let _accepted = [(); 15].map(|()| follower.propose("a"));
     let rejected = follower.propose("b");
     assert_eq!(outcome(rejected), Err(Unavailable::Busy.into()));
     let [first, ..] = follower.forwarded(["a"; 15]);
     follower.append(&[&first], 1);
-    let _fits = follower.propose("c");
+    let _accepted = follower.propose("c");
     follower.forwarded(["c"]);
 }

@@ -12,7 +12,7 @@ use crate::host::TaskKind;
 #[test]
 fn unusable_received_snapshot_is_repaired() {
     let (mut cluster, _, follower) = Cluster::start();
-    cluster.leave_behind(follower);
+    cluster.restart_after_compaction(follower);
     cluster.nodes[follower].tasks.hold(TaskKind::Apply);
     cluster.until(|cluster| cluster.nodes[follower].has_compacted(1));
     cluster.nodes[follower].disk.corrupt_snapshot(|_| 40);

@@ -99,15 +99,15 @@ fn proposals_respect_their_timeouts() {
     let error = time_out(&mut cluster, "appended", 40 * TICK);
     assert_eq!(error, ProposeError::Unknown(UnknownCause::Timeout));
     cluster.until(|cluster| cluster.nodes[old].status().leader.is_none());
-    let patient = cluster.nodes[old]
+    let long_running = cluster.nodes[old]
         .replica
         .propose_with("patient".to_owned(), with_timeout(4 * TIMEOUT));
     let error = time_out(&mut cluster, "parked", 60 * TICK);
     assert_eq!(error, Unavailable::NoLeader.into());
     cluster.pass(2 * TIMEOUT);
-    assert!(!patient.is_ready());
+    assert!(!long_running.is_ready());
     cluster.heal();
-    assert_eq!(cluster.wait(patient).unwrap().response, 1);
+    assert_eq!(cluster.wait(long_running).unwrap().response, 1);
     assert_eq!(cluster.read(old).unwrap().commands, ["patient"]);
 }
 

@@ -195,7 +195,7 @@ fn status_reports_a_snapshot_that_cannot_be_sent() {
 #[test]
 fn transfer_ends_if_its_follower_is_removed_and_added_again() {
     let (mut cluster, leader, follower) = Cluster::start();
-    cluster.leave_behind(follower);
+    cluster.restart_after_compaction(follower);
     cluster.nodes[follower].disk.set_full(true);
     cluster.until(|cluster| cluster.nodes[follower].count_warnings("receive a snapshot") > 0);
     cluster.isolate(follower);
@@ -216,7 +216,7 @@ fn transfer_ends_if_its_follower_is_removed_and_added_again() {
 #[test]
 fn idle_replica_has_three_tasks_after_a_transfer() {
     let (mut cluster, _, follower) = Cluster::start();
-    cluster.leave_behind(follower);
+    cluster.restart_after_compaction(follower);
     assert_eq!(cluster.read(follower).unwrap().snapshots_restored, 1);
     cluster.pass(SECOND);
     for node in &cluster.nodes {

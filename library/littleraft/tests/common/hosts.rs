@@ -405,8 +405,8 @@ pub fn make_leader<M: RawStateMachine>(replica: &Replica<M>) {
 pub fn remove<M: RawStateMachine>(through: &Replica<M>, id: u64) {
     until("the removal", || {
         let removed = outcome(through.change_members(MemberChange::new().remove(id)));
-        let is_gone = through.status().membership().member(id.into()).is_none();
-        removed.is_ok() || is_gone
+        let is_removed = through.status().membership().member(id.into()).is_none();
+        removed.is_ok() || is_removed
     });
 }
 

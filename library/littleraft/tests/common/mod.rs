@@ -97,8 +97,8 @@ fn timing_with_election(election: Duration) -> Timing {
 /// A state machine that stores every command and responds with the total count.
 ///
 /// Three commands are special: `slow` sleeps for the duration in the `slow` field, `stuck` blocks
-/// while the `stuck` flag is set, and `panic` panics unless the `mended` flag is set. The leader
-/// query `count` returns the number of commands.
+/// while the `stuck` flag is set, and `panic` panics unless the `is_corrected` flag is set. The
+/// leader query `count` returns the number of commands.
 #[derive(Default)]
 pub struct Journal {
     pub commands: Vec<String>,
@@ -108,7 +108,7 @@ pub struct Journal {
     pub is_stuck: Arc<AtomicBool>,
     /// The number of restored snapshots, not counting the empty initial state.
     pub restored: u64,
-    pub mended: bool,
+    pub is_corrected: bool,
 }
 
 impl RawStateMachine for Journal {
@@ -127,7 +127,7 @@ impl RawStateMachine for Journal {
         let command = String::from_utf8_lossy(&command).into_owned();
         match command.as_str() {
             "slow" => thread::sleep(self.slow),
-            "panic" if !self.mended => panic!("injected panic"),
+            "panic" if !self.is_corrected => panic!("injected panic"),
             "stuck" => {
                 self.is_stuck.store(true, Ordering::SeqCst);
                 while self.stuck.load(Ordering::SeqCst) {
@@ -233,9 +233,10 @@ pub fn response<R, E>(pending: littleraft::Pending<Committed<R>, E>) -> Result<R
 
 /// Stops replicas, and waits until their disks and addresses can be used again.
 pub fn stop<M: RawStateMachine>(replicas: impl IntoIterator<Item = Replica<M>>) {
-    let ends: Vec<_> = replicas.into_iter().map(|replica| replica.stop()).collect();
-    for end in ends {
-        let _it_may_have_failed_before = outcome(end);
+    let stops: Vec<_> = replicas.into_iter().map(|replica| replica.stop()).collect();
+    for pending in stops {
+        // The replica may have failed earlier.
+        let _ = outcome(pending);
     }
 }
 

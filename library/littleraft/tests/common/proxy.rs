@@ -14,10 +14,10 @@ pub struct Proxy {
 
 struct Shared {
     target: String,
-    passed: AtomicU64,
+    forwarded_bytes: AtomicU64,
     is_cut: AtomicBool,
-    has_ended: AtomicBool,
-    open: Mutex<Vec<TcpStream>>,
+    is_dropped: AtomicBool,
+    connections: Mutex<Vec<TcpStream>>,
 }
 
 impl Proxy {
@@ -25,18 +25,18 @@ impl Proxy {
         let listener = TcpListener::bind(address).expect("port should be free");
         let shared = Arc::new(Shared {
             target: target.to_owned(),
-            passed: AtomicU64::new(0),
+            forwarded_bytes: AtomicU64::new(0),
             is_cut: AtomicBool::new(false),
-            has_ended: AtomicBool::new(false),
-            open: Mutex::default(),
+            is_dropped: AtomicBool::new(false),
+            connections: Mutex::default(),
         });
         let accepting = shared.clone();
         thread::spawn(move || {
             for connection in listener.incoming().flatten() {
-                if accepting.has_ended.load(Ordering::SeqCst) {
+                if accepting.is_dropped.load(Ordering::SeqCst) {
                     return;
                 }
-                accepting.pass_on(connection);
+                accepting.accept(connection);
             }
         });
         Self {
@@ -46,75 +46,82 @@ impl Proxy {
     }
 
     /// Returns the number of bytes that reached the target.
-    pub fn passed(&self) -> u64 {
-        self.shared.passed.load(Ordering::SeqCst)
+    pub fn forwarded_bytes(&self) -> u64 {
+        self.shared.forwarded_bytes.load(Ordering::SeqCst)
     }
 
     /// Breaks all current and future connections.
     pub fn cut(&self) {
         self.shared.is_cut.store(true, Ordering::SeqCst);
-        self.shared.break_all();
+        self.shared.close_all();
     }
 
-    pub fn mend(&self) {
+    pub fn heal(&self) {
         self.shared.is_cut.store(false, Ordering::SeqCst);
     }
 }
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        self.shared.has_ended.store(true, Ordering::SeqCst);
-        self.shared.break_all();
-        let _it_wakes_up_to_end = TcpStream::connect(&self.address);
+        self.shared.is_dropped.store(true, Ordering::SeqCst);
+        self.shared.close_all();
+        // A connection wakes the accepting thread, so that it sees the flag.
+        let _ = TcpStream::connect(&self.address);
     }
 }
 
 impl Shared {
-    fn pass_on(self: &Arc<Self>, near: TcpStream) {
-        let Ok(far) = TcpStream::connect(&self.target) else {
+    fn accept(self: &Arc<Self>, client: TcpStream) {
+        let Ok(server) = TcpStream::connect(&self.target) else {
             return;
         };
-        let ways =
-            [(&near, &far), (&far, &near)].map(|(from, to)| (from.try_clone(), to.try_clone()));
-        let mut open = self.open.lock().expect("lock should not be poisoned");
-        open.extend([near, far]);
+        let directions = [(&client, &server), (&server, &client)]
+            .map(|(from, to)| (from.try_clone(), to.try_clone()));
+        let mut connections = self
+            .connections
+            .lock()
+            .expect("lock should not be poisoned");
+        connections.extend([client, server]);
         // Check the flag while holding the lock. If `cut` runs concurrently, it has either set the
         // flag already, or it will acquire the lock later and close the connections that were just
         // registered.
         if self.is_cut.load(Ordering::SeqCst) {
-            drop(open);
-            return self.break_all();
+            drop(connections);
+            return self.close_all();
         }
-        for (counts, way) in [true, false].into_iter().zip(ways) {
-            let (Ok(from), Ok(to)) = way else {
+        for (is_counted, direction) in [true, false].into_iter().zip(directions) {
+            let (Ok(from), Ok(to)) = direction else {
                 return;
             };
             let shared = self.clone();
-            thread::spawn(move || shared.carry(from, to, counts));
+            thread::spawn(move || shared.forward(from, to, is_counted));
         }
     }
 
-    fn carry(&self, mut from: TcpStream, mut to: TcpStream, counts: bool) {
+    fn forward(&self, mut from: TcpStream, mut to: TcpStream, is_counted: bool) {
         let mut buffer = vec![0; 64 << 10];
         while let Ok(count) = from.read(&mut buffer) {
             if count == 0 || to.write_all(&buffer[..count]).is_err() {
                 break;
             }
-            if counts {
-                self.passed.fetch_add(count as u64, Ordering::SeqCst);
+            if is_counted {
+                self.forwarded_bytes
+                    .fetch_add(count as u64, Ordering::SeqCst);
             }
         }
-        let _it_may_be_broken = to.shutdown(Shutdown::Both);
+        // This fails if the connection is already closed.
+        let _ = to.shutdown(Shutdown::Both);
     }
 
-    fn break_all(&self) {
+    fn close_all(&self) {
         for connection in self
-            .open
+            .connections
             .lock()
             .expect("lock should not be poisoned")
             .drain(..)
         {
-            let _it_may_be_broken = connection.shutdown(Shutdown::Both);
+            // This fails if the connection is already closed.
+            let _ = connection.shutdown(Shutdown::Both);
         }
     }
 }

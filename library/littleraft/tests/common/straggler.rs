@@ -63,7 +63,7 @@ impl ProxiedCluster {
 
     /// Breaks the lagging replica's connections once it has stored 75% of a snapshot from one of
     /// the `senders`. Returns the number of bytes transferred so far.
-    pub fn cut_in_the_middle<M: RawStateMachine>(&self, senders: &[Replica<M>]) -> u64 {
+    pub fn interrupt_transfer<M: RawStateMachine>(&self, senders: &[Replica<M>]) -> u64 {
         until_some("most of the snapshot is stored", || {
             let followers = senders.iter().flat_map(|sender| sender.status().followers);
             followers
@@ -73,17 +73,20 @@ impl ProxiedCluster {
                 })
         });
         self.proxy.cut();
-        self.proxy.passed()
+        self.proxy.forwarded_bytes()
     }
 
     pub fn assert_little_was_resent(&self, before_cut: u64) {
-        let passed = self.proxy.passed();
-        assert!(passed > STATE_BYTES, "only {passed} bytes were transferred");
-        // Chunks that follow a lost one are sent twice.
-        let rest = passed - before_cut;
+        let forwarded_bytes = self.proxy.forwarded_bytes();
         assert!(
-            rest < STATE_BYTES * 3 / 4,
-            "{rest} bytes were transferred for a quarter of a snapshot of {STATE_BYTES}"
+            forwarded_bytes > STATE_BYTES,
+            "only {forwarded_bytes} bytes were transferred"
+        );
+        // Chunks that follow a lost one are sent twice.
+        let after_cut = forwarded_bytes - before_cut;
+        assert!(
+            after_cut < STATE_BYTES * 3 / 4,
+            "{after_cut} bytes were transferred for a quarter of a snapshot of {STATE_BYTES}"
         );
     }
 }
@@ -91,14 +94,14 @@ impl ProxiedCluster {
 /// Returns two replicas whose snapshots have the same positions, and whose logs are compacted.
 pub fn filled(cluster: &ProxiedCluster) -> [Replica<Journal>; 2] {
     let pair = cluster.start_pair(|_| Journal::default());
-    let filling = "x".repeat((STATE_BYTES / COMMANDS) as usize);
+    let padding = "x".repeat((STATE_BYTES / COMMANDS) as usize);
     for count in 1..=COMMANDS as usize {
-        let command = format!("{count} {filling}");
+        let command = format!("{count} {padding}");
         assert_eq!(outcome(pair[0].propose(command.into())), Ok(count));
         // The second snapshot compacts the log, so a third one implies that this has happened.
         for replica in pair.iter().filter(|_| count % 20 == 0) {
-            let seen = outcome(replica.read(|journal| journal.commands.len()));
-            assert_eq!(seen, Ok(count));
+            let length = outcome(replica.read(|journal| journal.commands.len()));
+            assert_eq!(length, Ok(count));
             outcome(replica.take_snapshot()).expect("snapshot should be saved");
         }
     }

@@ -47,7 +47,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
             .map(drop);
         started.expect_err("the attempt should fail").to_string()
     };
-    // A replica that cannot tell whether the mistake is its own keeps trying.
+    // A replica that cannot determine whether the mistake is its own keeps trying.
     let wait = |builder: Builder<Journal>, text: &str| {
         let replica = builder
             .start(Journal::default)
@@ -235,11 +235,11 @@ fn greet_as_version(version: u16, address: &str) -> String {
         .set_read_timeout(Some(TIMEOUT))
         .expect("timeout should be valid");
     stream.write_all(&greeting).expect("write should succeed");
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     stream
-        .read_to_end(&mut answer)
+        .read_to_end(&mut response)
         .expect("replica should respond");
-    String::from_utf8_lossy(&answer).into_owned()
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 /// Joins a replica that requires TLS, without TLS.

@@ -122,8 +122,8 @@ fn panic_in_a_timer_names_its_entry() {
     stop([replica]);
 
     let replica = start(&hosts);
-    let again = until_some("the replica stops again", || replica.status().stopped);
-    assert_eq!(again, reason);
+    let repeated = until_some("the replica stops again", || replica.status().stopped);
+    assert_eq!(repeated, reason);
 }
 
 #[test]

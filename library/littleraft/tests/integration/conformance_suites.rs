@@ -147,12 +147,12 @@ impl RawStateMachine for Forgetful {
 #[test]
 fn faulty_state_machine_is_detected() {
     let commands = ["a", "b"].map(Bytes::from);
-    let made = Rc::new(Cell::new(0));
-    let looks = || {
-        made.set(made.get() + 1);
-        Nondeterministic(made.get())
+    let created = Rc::new(Cell::new(0));
+    let factory = || {
+        created.set(created.get() + 1);
+        Nondeterministic(created.get())
     };
-    let checked = littleraft_testing::state_machine(looks, commands.clone());
+    let checked = littleraft_testing::state_machine(factory, commands.clone());
     assert_detected(
         checked,
         "the same responses",

@@ -41,7 +41,8 @@ fn zeroed_log_tail_is_detected_after_a_crash_under_load() {
         for name in ["manifest", "identity", FIRST_SEGMENT] {
             copy_file(name).expect("copies");
         }
-        let _may_not_exist_yet = copy_file("0000000000000002.wal");
+        // The second segment may not exist yet.
+        let _ = copy_file("0000000000000002.wal");
         zero_from_first_command(&copy.path().join(FIRST_SEGMENT));
         let error = inspect_cluster(copy.path()).err()?;
         error.to_string().contains("synced up to").then_some(())
@@ -71,8 +72,8 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
     };
 
     let faults: [fn(&Path, &Path) -> io::Result<()>; 3] = [
-        |data, away| fs::rename(data, away).and_then(|()| fs::remove_dir_all(away)),
-        |data, away| fs::rename(data, away),
+        |data, other| fs::rename(data, other).and_then(|()| fs::remove_dir_all(other)),
+        |data, other| fs::rename(data, other),
         |link, copy| {
             Command::new("cp").arg("-aL").args([link, copy]).status()?;
             // Renaming a symbolic link replaces the directory atomically.

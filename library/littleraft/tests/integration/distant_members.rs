@@ -13,7 +13,7 @@ use crate::common::{Journal, outcome, stop, test_config};
 const ROUND_TRIP: Duration = Duration::from_millis(250);
 const WRITE_INTERVAL: Duration = Duration::from_millis(10);
 
-fn join_from_afar(hosts: &Hosts, id: u64) -> Replica<Journal> {
+fn join_with_delay(hosts: &Hosts, id: u64) -> Replica<Journal> {
     let builder = hosts.joining(id, 1);
     hosts.hub().delay(id, ROUND_TRIP / 2);
     hosts.start(builder)
@@ -41,7 +41,7 @@ fn distant_member_regains_its_vote_after_a_wipe() {
     let _writes = write_steadily(&first);
     stop([third]);
     hosts.wipe(3);
-    await_voters(&join_from_afar(&hosts, 3));
+    await_voters(&join_with_delay(&hosts, 3));
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn distant_learner_is_promoted_and_leads_with_a_priority() {
     let [first, _second, _third] = hosts.three();
     let _writes = write_steadily(&first);
     change(&first, MemberChange::new().add_learner(4, hosts.address(4)));
-    let fourth = join_from_afar(&hosts, 4);
+    let fourth = join_with_delay(&hosts, 4);
     assert!(!commands(&fourth).is_empty());
     change(&first, MemberChange::new().promote(4));
     change(&first, MemberChange::new().set_priority(4, 1));
@@ -66,5 +66,5 @@ fn distant_member_replaces_a_full_replica_next_to_a_witness() {
     let _writes = write_steadily(&first);
     let replace = MemberChange::new().replace(2, 4, hosts.address(4));
     change(&first, replace.no_wait_for_promotion());
-    await_voters(&join_from_afar(&hosts, 4));
+    await_voters(&join_with_delay(&hosts, 4));
 }

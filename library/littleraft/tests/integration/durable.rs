@@ -116,15 +116,18 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
         assert!(matches!(error, StartError::CorruptState(_)), "{error}");
         let text = error.to_string();
         assert!(text.contains("a snapshot is missing or corrupt"), "{text}");
-        let named = all
+        let names_file = all
             .iter()
             .any(|path| text.contains(path.to_str().expect("ASCII")));
-        assert!(named, "the error does not name the corrupt file: {text}");
+        assert!(
+            names_file,
+            "the error does not name the corrupt file: {text}"
+        );
         assert!(text.contains("add it as a new member"), "{text}");
     }
     for (path, before) in all.iter().zip(before) {
-        let now = std::fs::read(path).expect("corrupt snapshot should be kept");
-        assert!(now == before, "{} was changed", path.display());
+        let after = std::fs::read(path).expect("corrupt snapshot should be kept");
+        assert!(after == before, "{} was changed", path.display());
         flip_a_byte(path);
     }
     let replica = start().expect("replica should start with intact snapshots");
@@ -178,11 +181,14 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
     let misplaced = hosts.data(1).join("snapshots").join(name);
     std::fs::copy(&foreign, &misplaced).expect("copy should succeed");
     let rejected = start(1).map(drop).expect_err("start should fail");
-    let looked_at = inspect_cluster(hosts.data(1)).expect_err("inspection should fail");
-    for said in [rejected.to_string(), looked_at.to_string()] {
+    let inspected = inspect_cluster(hosts.data(1)).expect_err("inspection should fail");
+    for message in [rejected.to_string(), inspected.to_string()] {
         let file = misplaced.to_str().expect("ASCII");
-        assert!(said.contains(&format!("{file} belongs to data directory ")));
-        assert!(said.contains("move it out of this directory"), "{said}");
+        assert!(message.contains(&format!("{file} belongs to data directory ")));
+        assert!(
+            message.contains("move it out of this directory"),
+            "{message}"
+        );
     }
     std::fs::remove_file(&misplaced).expect("file should be removable");
     let replica = start(1).expect("replica should start");
@@ -202,8 +208,8 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let replica = start();
     assert_eq!(outcome(replica.propose("one".into())), Ok(1));
     assert_eq!(outcome(replica.propose("two".into())), Ok(2));
-    let panics = outcome(replica.propose("panic".into()));
-    assert_eq!(panics, Err(ProposeError::Unknown(UnknownCause::Stopped)));
+    let result = outcome(replica.propose("panic".into()));
+    assert_eq!(result, Err(ProposeError::Unknown(UnknownCause::Stopped)));
     let reason = until_some("the replica stops", || replica.status().stopped);
     assert!(reason.is_failure());
     let text = "the state machine panicked at entry 4: injected panic; restart with a corrected \
@@ -215,12 +221,12 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
     let reason = until_some("the replica stops again", || replica.status().stopped);
     assert_eq!(reason.to_string(), text);
     stop([replica]);
-    let mended = Journal {
-        mended: true,
+    let corrected = Journal {
+        is_corrected: true,
         ..Journal::default()
     };
     let replica = builder()
-        .start(prepared(mended))
+        .start(prepared(corrected))
         .expect("replica should start");
     assert_eq!(read_commands(&replica), ["one", "two", "panic"]);
 }
@@ -228,54 +234,60 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
 #[test]
 fn invalid_settings_are_rejected_before_creating_directory() {
     let dir = TempDir::new().unwrap();
-    let place = dir.path().join("1");
-    let of = |members: &[(u64, &str)]| {
+    let data_dir = dir.path().join("1");
+    let with_members = |members: &[(u64, &str)]| {
         let members: Vec<(u64, String)> = members
             .iter()
             .map(|member| (member.0, member.1.into()))
             .collect();
-        test_builder(1).members(members).data_dir(&place)
+        test_builder(1).members(members).data_dir(&data_dir)
     };
     let two = [(1, "127.0.0.1:7001"), (2, "127.0.0.1:7002")];
-    let impatient = Timing {
+    let short_election = Timing {
         heartbeat: Duration::from_millis(50),
         election: Duration::from_millis(60),
     };
     for (builder, text) in [
-        (of(&two[1..]), "replica 1 is not among the members"),
         (
-            of(&[two[0], two[0]]),
+            with_members(&two[1..]),
+            "replica 1 is not among the members",
+        ),
+        (
+            with_members(&[two[0], two[0]]),
             "member id 1 is zero or appears twice",
         ),
-        (of(&[two[0], (0, "127.0.0.1:7002")]), "member id 0"),
         (
-            of(&[two[0], (2, "http://two")]),
+            with_members(&[two[0], (0, "127.0.0.1:7002")]),
+            "member id 0",
+        ),
+        (
+            with_members(&[two[0], (2, "http://two")]),
             "member 2 has an invalid address \"http://two\"",
         ),
         (
-            of(&[two[0], (2, two[0].1)]),
+            with_members(&[two[0], (2, two[0].1)]),
             "member 2 has an invalid address \"127.0.0.1:7001\"",
         ),
         (
-            of(&[two[0], (2, "0.0.0.0:7002")]),
+            with_members(&[two[0], (2, "0.0.0.0:7002")]),
             "member 2 has an invalid address \"0.0.0.0:7002\"",
         ),
         (
-            of(&two).config(test_config(|config| {
+            with_members(&two).config(test_config(|config| {
                 config.witnesses = [1, 2].map(Into::into).into()
             })),
             "all members are witnesses",
         ),
         (
-            of(&two).config(test_config(|config| config.witnesses = vec![1.into()])),
+            with_members(&two).config(test_config(|config| config.witnesses = vec![1.into()])),
             "start it with `start_witness`",
         ),
         (
-            of(&two).config(test_config(|config| config.witnesses = vec![3.into()])),
+            with_members(&two).config(test_config(|config| config.witnesses = vec![3.into()])),
             "replica 3 is not among the members",
         ),
         (
-            of(&two).timing(impatient),
+            with_members(&two).timing(short_election),
             "heartbeat 50ms with election timeout 60ms",
         ),
     ] {
@@ -286,7 +298,7 @@ fn invalid_settings_are_rejected_before_creating_directory() {
             .to_string();
         assert!(error.contains(text), "{error}");
     }
-    assert!(!place.exists());
+    assert!(!data_dir.exists());
 }
 
 #[test]
@@ -349,11 +361,11 @@ fn cluster_survives_leader_failure() {
     // A proposal that is forwarded to a failed leader has an unknown outcome, so wait for the next
     // leader.
     until_some("another leader", || {
-        let leads = other.status().leader?;
-        (leads.0 != leader as u64 + 1).then_some(())
+        let new = other.status().leader?;
+        (new.0 != leader as u64 + 1).then_some(())
     });
     assert_eq!(outcome(other.propose("b".into())), Ok(2));
     cluster[leader] = Some(hosts.start(hosts.initial(leader as u64 + 1, 3)));
-    let back = cluster[leader].as_ref().expect("replica should be running");
-    assert_eq!(read_commands(back), ["a", "b"]);
+    let restarted = cluster[leader].as_ref().expect("replica should be running");
+    assert_eq!(read_commands(restarted), ["a", "b"]);
 }

@@ -41,8 +41,8 @@ fn durable_state_machine_applies_once_and_serves_snapshots() {
     [&first, &second, &third].into_iter().for_each(await_entry);
     stop([third]);
     let leader = until_some("a leader", || {
-        let leads = |replica: &&Replica<Counter>| replica.status().state == State::Leader;
-        [&first, &second].into_iter().find(leads)
+        let is_leader = |replica: &&Replica<Counter>| replica.status().state == State::Leader;
+        [&first, &second].into_iter().find(is_leader)
     });
     let mut total = 0;
     // The leader postpones compaction for one election timeout, in case the third replica still
@@ -55,8 +55,8 @@ fn durable_state_machine_applies_once_and_serves_snapshots() {
         is_compacted(leader, 1)
     });
     let third = start(3);
-    let seen = outcome(third.read(|counter| (counter.count, counter.applied_here)));
-    let (count, applied) = seen.expect("read should succeed");
+    let counts = outcome(third.read(|counter| (counter.count, counter.applied_here)));
+    let (count, applied) = counts.expect("read should succeed");
     assert_eq!(count, total);
     assert!(
         applied < total,
@@ -83,10 +83,10 @@ fn durable_state_machine_applies_once_and_serves_snapshots() {
     stop([first, second, third]);
     let snapshots = offline_log(logs[2].clone(), "little-raft-3").snapshots();
     assert_eq!(snapshots.list().expect("listing should succeed"), []);
-    let again = [start(1), start(2), start(3)];
-    for replica in &again {
-        let seen = outcome(replica.read(|counter| (counter.count, counter.applied_here)));
-        assert_eq!(seen, Ok((total, 0)));
+    let restarted = [start(1), start(2), start(3)];
+    for replica in &restarted {
+        let counts = outcome(replica.read(|counter| (counter.count, counter.applied_here)));
+        assert_eq!(counts, Ok((total, 0)));
     }
 }
 

@@ -32,18 +32,18 @@ impl EventLog {
     }
 
     /// Waits until the replica has reported a matching event.
-    fn await_from(&self, id: u64, what: &str, is_it: impl Fn(&Event) -> bool) {
-        self.await_any(what, |by, event| by == id && is_it(event));
+    fn await_from(&self, id: u64, what: &str, matches: impl Fn(&Event) -> bool) {
+        self.await_any(what, |by, event| by == id && matches(event));
     }
 
     /// Waits until any replica has reported a matching event.
-    fn await_any(&self, what: &str, is_it: impl Fn(u64, &Event) -> bool) {
-        until(what, || self.has(&is_it));
+    fn await_any(&self, what: &str, matches: impl Fn(u64, &Event) -> bool) {
+        until(what, || self.has(&matches));
     }
 
-    fn has(&self, is_it: impl Fn(u64, &Event) -> bool) -> bool {
+    fn has(&self, matches: impl Fn(u64, &Event) -> bool) -> bool {
         let events = self.0.lock().expect("lock should not be poisoned");
-        events.iter().any(|(by, event)| is_it(*by, event))
+        events.iter().any(|(by, event)| matches(*by, event))
     }
 }
 
@@ -112,11 +112,11 @@ fn disk_full_and_disk_free_are_reported() {
     outcome(replica.propose("a".into())).expect("proposal should succeed");
     disk.fill();
     // The command exceeds the preallocated segments.
-    let waits = replica.propose(vec![0; 3 << 20].into());
+    let pending = replica.propose(vec![0; 3 << 20].into());
     events.await_from(1, "the full disk", |event| matches!(event, Event::DiskFull));
     disk.free_space();
     events.await_from(1, "room", |event| matches!(event, Event::DiskFree));
-    outcome(waits).expect("proposal should succeed once there is space");
+    outcome(pending).expect("proposal should succeed once there is space");
 }
 
 /// The only voter has no successor, so it stops without transferring leadership.

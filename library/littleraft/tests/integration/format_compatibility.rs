@@ -185,9 +185,9 @@ fn message_fixtures_round_trip() {
         write_message_fixture();
     }
     let mut kinds = HashSet::new();
-    for kept in fs::read_to_string(MESSAGES).expect("reads").split("\n\n") {
-        let [name, values, bytes] = kept.lines().collect::<Vec<_>>()[..] else {
-            panic!("expected three lines: {kept}");
+    for fixture in fs::read_to_string(MESSAGES).expect("reads").split("\n\n") {
+        let [name, values, bytes] = fixture.lines().collect::<Vec<_>>()[..] else {
+            panic!("expected three lines: {fixture}");
         };
         let bytes = Bytes::from(from_hex(bytes));
         let message = Message::from_bytes(bytes.clone());

@@ -160,7 +160,7 @@ fn emptied_idle_replica_is_added_after_a_recovery() {
 }
 
 #[test]
-fn refused_invitation_is_explained_on_both_sides() {
+fn rejected_invitation_is_explained_on_both_sides() {
     let hosts = Hosts::new();
     let first = hosts.start(with_token(hosts.initial(1, 1), "production"));
     let second = hosts.start(with_token(hosts.idle(2), "staging"));

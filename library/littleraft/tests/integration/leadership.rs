@@ -46,8 +46,8 @@ fn leadership_waits_until_earlier_terms_are_applied() {
         elect();
         leadership.is_ready()
     });
-    let seen = outcome(cluster.at(new).read_stale(|journal| journal.commands.len()));
-    assert_eq!(seen.expect("read should succeed").value, 1);
+    let length = outcome(cluster.at(new).read_stale(|journal| journal.commands.len()));
+    assert_eq!(length.expect("read should succeed").value, 1);
 }
 
 #[test]
@@ -87,8 +87,8 @@ fn stop_ends_leadership_with_its_reason() {
     assert!(!lost.is_ready());
     outcome(cluster.at(1).stop()).expect("replica should stop cleanly");
     assert_eq!(outcome(lost), Err(StopReason::Requested));
-    let again = outcome(cluster.at(1).leadership());
-    assert_eq!(again.err(), Some(StopReason::Requested));
+    let after_stop = outcome(cluster.at(1).leadership());
+    assert_eq!(after_stop.err(), Some(StopReason::Requested));
 }
 
 /// The status of an idle replica never changes, so no update discards the cancelled waits.

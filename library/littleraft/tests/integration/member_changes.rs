@@ -33,23 +33,23 @@ fn history(replica: &Replica<Journal>) -> Vec<Membership> {
 
 #[test]
 fn replacement_swaps_voters_in_one_step() {
-    let test_cluster = Journals::new(3);
-    let leader = test_cluster.leader();
-    let old = test_cluster.follower();
+    let cluster = Journals::new(3);
+    let leader = cluster.leader();
+    let old = cluster.follower();
     let new = joining(4);
     let change = MemberChange::new().replace(old, 4, "4");
-    let members = outcome(test_cluster.at(leader).change_members(change))
-        .expect("replacement should succeed");
-    let rest = (1..=4).filter(|id| *id != old).collect::<Vec<u64>>();
-    assert_eq!(voters(&members), rest);
+    let members =
+        outcome(cluster.at(leader).change_members(change)).expect("replacement should succeed");
+    let expected = (1..=4).filter(|id| *id != old).collect::<Vec<u64>>();
+    assert_eq!(voters(&members), expected);
     let reason = until_some("the replaced replica stops", || {
-        test_cluster.at(old).status().stopped
+        cluster.at(old).status().stopped
     });
     assert_eq!(reason, StopReason::Removed);
-    let membership = test_cluster.at(old).status().membership();
+    let membership = cluster.at(old).status().membership();
     assert_eq!(membership.member(old.into()), None);
     outcome(new.propose("on".into())).expect("proposal should succeed");
-    for members in history(test_cluster.at(leader)) {
+    for members in history(cluster.at(leader)) {
         let count = voters(&members).len();
         assert!(
             members.is_joint() || count == 3,
@@ -105,21 +105,21 @@ fn status_reports_whether_the_others_form_a_majority() {
 
 #[test]
 fn follower_can_remove_itself() {
-    let test_cluster = Journals::new(3);
-    let follower = test_cluster.follower();
-    let away = MemberChange::new().remove(follower);
-    let left = reduce_voters(test_cluster.at(follower), away);
+    let cluster = Journals::new(3);
+    let follower = cluster.follower();
+    let removal = MemberChange::new().remove(follower);
+    let membership = reduce_voters(cluster.at(follower), removal);
     let others: Vec<u64> = (1..=3).filter(|id| *id != follower).collect();
-    assert_eq!(voters(&left), others);
+    assert_eq!(voters(&membership), others);
     let reason = until_some("the removed replica stops", || {
-        test_cluster.at(follower).status().stopped
+        cluster.at(follower).status().stopped
     });
     assert_eq!(reason, StopReason::Removed);
     // A replica may acknowledge the change before it publishes its status.
     until("the status lists only the remaining members", || {
-        let members = test_cluster.at(others[0]).status().members;
-        let stay: Vec<u64> = members.iter().map(|member| member.id.0).collect();
-        stay == others
+        let members = cluster.at(others[0]).status().members;
+        let remaining: Vec<u64> = members.iter().map(|member| member.id.0).collect();
+        remaining == others
     });
 }
 

@@ -34,13 +34,13 @@ fn all_members_are_replaced_under_load() {
     };
     for old in 1..=COUNT {
         let new = old + COUNT;
-        let another = MemberChange::new().add(new, hosts.address(new));
-        outcome(cluster[1].change_members(another)).expect("replica should be added");
-        let away = MemberChange::new().remove(old);
-        let left = reduce_voters(&cluster[COUNT as usize], away);
-        assert!(left.member(ReplicaId(old)).is_none());
-        let gone = cluster.remove(0);
-        let reason = until_some("the removed replica stops", || gone.status().stopped);
+        let addition = MemberChange::new().add(new, hosts.address(new));
+        outcome(cluster[1].change_members(addition)).expect("replica should be added");
+        let removal = MemberChange::new().remove(old);
+        let membership = reduce_voters(&cluster[COUNT as usize], removal);
+        assert!(membership.member(ReplicaId(old)).is_none());
+        let removed = cluster.remove(0);
+        let reason = until_some("the removed replica stops", || removed.status().stopped);
         assert_eq!(reason, StopReason::Removed);
         if old < COUNT {
             cluster.push(hosts.start(hosts.idle(new + 1)));
@@ -52,16 +52,16 @@ fn all_members_are_replaced_under_load() {
     let ids = Vec::from_iter(COUNT + 1..=2 * COUNT);
     for replica in &cluster {
         until("all new members are voters", || voters(replica) == ids);
-        let mut there = read_commands(replica);
-        let count = there.len();
-        there.sort();
+        let mut commands = read_commands(replica);
+        let count = commands.len();
+        commands.sort();
         assert!(
             acknowledged
                 .iter()
-                .all(|command| there.binary_search(command).is_ok())
+                .all(|command| commands.binary_search(command).is_ok())
         );
-        there.dedup();
-        assert_eq!(there.len(), count, "a command was applied twice");
+        commands.dedup();
+        assert_eq!(commands.len(), count, "a command was applied twice");
     }
     // Each replica has stored its identity and its cluster id, so the replicas can restart even
     // though no initial member remains.
@@ -93,8 +93,8 @@ fn leader_that_removes_itself_transfers_leadership_and_stops() {
     let cluster = Journals::new(3);
     cluster.disable_elections();
     let leader = cluster.leader();
-    let left = reduce_voters(cluster.at(leader), MemberChange::new().remove(leader));
-    assert_eq!(left.members.len(), 2);
+    let membership = reduce_voters(cluster.at(leader), MemberChange::new().remove(leader));
+    assert_eq!(membership.members.len(), 2);
     let reason = until_some("the removed leader stops", || {
         cluster.at(leader).status().stopped
     });
@@ -120,28 +120,32 @@ fn invalid_changes_are_rejected_with_reason() {
     let follower = cluster.follower();
     outcome(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
     let version = cluster.at(leader).status().members_version;
-    let soon = || MemberChange::new().timeout(Duration::from_secs(5));
-    let alike = littleraft::config::Timing {
+    let new_change = || MemberChange::new().timeout(Duration::from_secs(5));
+    let invalid_timing = littleraft::config::Timing {
         heartbeat: Duration::from_secs(1),
         election: Duration::from_secs(1),
     };
-    let refused = [
-        (soon().remove(9), "replica 9 is not a member"),
-        (soon().add(3, "other"), "replica 3 is already a member"),
+    let rejections = [
+        (new_change().remove(9), "replica 9 is not a member"),
         (
-            soon().remove(1).remove(2).remove(3),
+            new_change().add(3, "other"),
+            "replica 3 is already a member",
+        ),
+        (
+            new_change().remove(1).remove(2).remove(3),
             "no voter would remain",
         ),
-        (soon().promote(8), "replica 8 is not a member"),
+        (new_change().promote(8), "replica 8 is not a member"),
         (
-            soon().remove(3).if_version(version + 7),
+            new_change().remove(3).if_version(version + 7),
             &format!("expected {}, found {version}", version + 7),
         ),
-        (soon().add(7, "1"), "is the address of replica 1"),
+        (new_change().add(7, "1"), "is the address of replica 1"),
     ];
-    let rejected = outcome(cluster.at(1).set_timing(alike)).expect_err("timing should be rejected");
+    let rejected =
+        outcome(cluster.at(1).set_timing(invalid_timing)).expect_err("timing should be rejected");
     assert!(rejected.to_string().contains("heartbeat 1s"), "{rejected}");
-    for (change, text) in refused {
+    for (change, text) in rejections {
         for id in [leader, follower] {
             let error = outcome(cluster.at(id).change_members(change.clone()));
             let error = error.expect_err("change should be rejected");
@@ -177,8 +181,8 @@ fn leadership_returns_to_preferred_member_and_timing_is_shared() {
     let changed = outcome(cluster.at(other).set_timing(slow)).expect("change should succeed");
     assert_eq!(changed.timing, Some(slow));
     for replica in cluster.running() {
-        let uses_it = || (replica.status().timing == slow).then_some(());
-        until_some("all replicas use the new timing", uses_it);
+        let has_timing = || (replica.status().timing == slow).then_some(());
+        until_some("all replicas use the new timing", has_timing);
     }
 }
 

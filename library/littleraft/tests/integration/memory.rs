@@ -120,23 +120,23 @@ fn timing_can_change_at_run_time() {
         election: std::time::Duration::from_secs(30),
     };
     outcome(cluster.at(leader).set_timing(slow)).expect("timing should be valid");
-    let useless = littleraft::config::Timing {
+    let invalid = littleraft::config::Timing {
         heartbeat: slow.election,
         election: slow.heartbeat,
     };
-    outcome(cluster.at(leader).set_timing(useless)).expect_err("timing should be rejected");
+    outcome(cluster.at(leader).set_timing(invalid)).expect_err("timing should be rejected");
     assert_eq!(outcome(cluster.at(leader).propose("on".into())), Ok(1));
 }
 
 #[test]
 fn snapshot_transfer_respects_rate_limit() {
-    let slowly = |builder: Builder<Journal>| {
+    let with_rate_limit = |builder: Builder<Journal>| {
         builder.config(test_config(|config| {
             config.snapshot_entries = 20;
             config.snapshot_rate = Some(500_000);
         }))
     };
-    let mut cluster = Journals::with(3, slowly);
+    let mut cluster = Journals::with(3, with_rate_limit);
     let straggler = cluster.follower();
     cluster.kill(straggler);
     let leader = cluster.leader();
@@ -150,7 +150,7 @@ fn snapshot_transfer_respects_rate_limit() {
         count >= 100 && is_compacted(cluster.at(leader), 10)
     });
     let started_at = time::now();
-    cluster.start_with(straggler, Journal::default(), slowly);
+    cluster.start_with(straggler, Journal::default(), with_rate_limit);
     until_some("the replica has caught up", || {
         let restored = outcome(
             cluster
@@ -160,9 +160,12 @@ fn snapshot_transfer_respects_rate_limit() {
         .ok()?;
         (restored.value >= count).then_some(())
     });
-    let took = time::now() - started_at;
-    let least = Duration::from_millis(400);
-    assert!(took > least, "{took:?} for more than 300 kB at 500 kB/s");
+    let elapsed = time::now() - started_at;
+    let min = Duration::from_millis(400);
+    assert!(
+        elapsed > min,
+        "{elapsed:?} for more than 300 kB at 500 kB/s"
+    );
 }
 
 #[test]

@@ -31,23 +31,23 @@ fn command_without_leader_times_out() {
     );
     assert!(status.is_ok());
     cluster.hub.isolate(leader);
-    let soon = Duration::from_millis(100);
+    let short = Duration::from_millis(100);
     let lost = outcome(
         cluster
             .at(leader)
-            .propose_with("lost".into(), timeout(soon)),
+            .propose_with("lost".into(), timeout(short)),
     );
     assert_eq!(
         lost,
         Err(ProposeError::Unknown(UnknownCause::Timeout)),
         "the entry is already in the log"
     );
-    let alone = |status: &Status| status.leader.is_none();
-    outcome(cluster.at(leader).status_when(alone)).expect("leader should step down");
+    let has_no_leader = |status: &Status| status.leader.is_none();
+    outcome(cluster.at(leader).status_when(has_no_leader)).expect("leader should step down");
     let none = outcome(
         cluster
             .at(leader)
-            .propose_with("none".into(), timeout(soon)),
+            .propose_with("none".into(), timeout(short)),
     );
     assert_eq!(none, Err(Unavailable::NoLeader.into()));
 }
@@ -55,9 +55,11 @@ fn command_without_leader_times_out() {
 #[test]
 fn stop_completes_all_pending_operations() {
     let _time = VirtualTime::start();
-    let alone = test_builder(1).members([(1, "1"), (2, "2")]);
-    let alone = alone.disk(MemoryDisk::new()).timing(timing());
-    let replica = alone.start(Journal::default).expect("replica should start");
+    let builder = test_builder(1).members([(1, "1"), (2, "2")]);
+    let builder = builder.disk(MemoryDisk::new()).timing(timing());
+    let replica = builder
+        .start(Journal::default)
+        .expect("replica should start");
     let proposed = replica.propose_with("x".into(), timeout(TIMEOUT));
     let never = replica.status_when(|status| status.leader.is_some());
     outcome(replica.stop()).expect("replica should stop cleanly");

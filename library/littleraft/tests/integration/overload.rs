@@ -138,8 +138,8 @@ fn backlog_rejects_proposals_and_does_not_delay_stop() {
         ..Slow::default()
     };
     let replica = single(&machine);
-    let patient = ProposeOptions::new().timeout(10 * TIMEOUT);
-    let propose = |_| replica.propose_with(Bytes::new(), patient);
+    let long_timeout = ProposeOptions::new().timeout(10 * TIMEOUT);
+    let propose = |_| replica.propose_with(Bytes::new(), long_timeout);
     let mut backlog: Vec<_> = (0..10_000).map(propose).collect();
     until_some("a proposal is rejected", || {
         let proposal = replica.propose(Bytes::new());

@@ -16,7 +16,7 @@ use crate::common::{Journal, outcome, prepared, response, stop, until_some};
 /// Starts one of three replicas, which panics on the command `panic` unless it is corrected.
 fn start(hosts: &Hosts, id: u64, is_corrected: bool) -> Replica<Journal> {
     let journal = move || Journal {
-        mended: is_corrected,
+        is_corrected,
         ..Journal::default()
     };
     hosts.track(hosts.initial(id, 3).start(journal).unwrap())

@@ -16,24 +16,24 @@ use crate::common::{
 #[test]
 fn read_at_least_sees_write_on_any_replica() {
     // The last read waits for this timeout.
-    let test_cluster = Journals::with(3, |builder| {
+    let cluster = Journals::with(3, |builder| {
         builder.config(test_config(|config| {
             config.timeout = Duration::from_secs(5)
         }))
     });
-    let leader = test_cluster.leader();
-    let follower = test_cluster.follower();
+    let leader = cluster.leader();
+    let follower = cluster.follower();
     for number in 1..=50 {
-        outcome(test_cluster.at(leader).propose(format!("{number}").into()))
+        outcome(cluster.at(leader).propose(format!("{number}").into()))
             .expect("proposal should succeed");
-        let token = test_cluster.at(leader).status().applied;
-        let read = test_cluster
+        let token = cluster.at(leader).status().applied;
+        let read = cluster
             .at(follower)
             .read_at_least(token, |journal| journal.commands.len());
         assert_eq!(outcome(read), Ok(number));
     }
-    let index = test_cluster.at(leader).status().last_index + 1_000;
-    let error = outcome(test_cluster.at(follower).read_at_least(index, |_| ()));
+    let index = cluster.at(leader).status().last_index + 1_000;
+    let error = outcome(cluster.at(follower).read_at_least(index, |_| ()));
     assert_eq!(error, Err(Unavailable::NotReached(index).into()));
 }
 
@@ -55,42 +55,42 @@ fn isolated_leader_serves_no_read_or_query() {
 
 #[test]
 fn any_replica_can_query_the_leader() {
-    let mut test_cluster = Journals::new(3);
-    let leader = test_cluster.leader();
-    let follower = test_cluster.follower();
-    let term = test_cluster.at(leader).status().term;
-    for asks in [leader, follower] {
-        let answer = outcome(test_cluster.at(asks).query_leader("who leads"));
+    let mut cluster = Journals::new(3);
+    let leader = cluster.leader();
+    let follower = cluster.follower();
+    let term = cluster.at(leader).status().term;
+    for sender in [leader, follower] {
+        let answer = outcome(cluster.at(sender).query_leader("who leads"));
         assert_eq!(
             answer,
-            Ok(format!("{asks} asks who leads in term {term}").into())
+            Ok(format!("{sender} asks who leads in term {term}").into())
         );
     }
     let bytes = (16 << 10) + 1;
     let max_bytes = 16 << 10;
-    let too_long = outcome(test_cluster.at(leader).query_leader(vec![0; bytes]));
+    let too_long = outcome(cluster.at(leader).query_leader(vec![0; bytes]));
     let sizes = format!("limit: {max_bytes} bytes, size: {bytes} bytes");
     assert!(matches!(too_long, Err(ReadError::Invalid(text)) if text.contains(&sizes)));
 
-    test_cluster.kill(leader);
+    cluster.kill(leader);
     // The query is first sent to the failed leader.
-    let answer = outcome(test_cluster.at(follower).query_leader("who leads"))
-        .expect("query should be retried");
+    let answer =
+        outcome(cluster.at(follower).query_leader("who leads")).expect("query should be retried");
     assert!(!answer.ends_with(format!("in term {term}").as_bytes()));
 }
 
 #[test]
 fn stale_read_reports_time_since_last_contact() {
-    let mut test_cluster = Journals::new(3);
-    let leader = test_cluster.leader();
-    let follower = test_cluster.follower();
-    outcome(test_cluster.at(leader).propose("x".into())).expect("proposal should succeed");
-    let token = test_cluster.at(leader).status().applied;
-    outcome(test_cluster.at(follower).read_at_least(token, |_| ()))
+    let mut cluster = Journals::new(3);
+    let leader = cluster.leader();
+    let follower = cluster.follower();
+    outcome(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
+    let token = cluster.at(leader).status().applied;
+    outcome(cluster.at(follower).read_at_least(token, |_| ()))
         .expect("follower should apply the write");
     let stale = || {
         outcome(
-            test_cluster
+            cluster
                 .at(follower)
                 .read_stale(|journal| journal.commands.len()),
         )
@@ -99,21 +99,20 @@ fn stale_read_reports_time_since_last_contact() {
     assert_eq!(fresh.value, 1);
     assert!(fresh.applied >= token);
     let others = [1, 2, 3].into_iter().filter(|id| *id != follower);
-    others.for_each(|id| test_cluster.kill(id));
-    let alone = until_some("the follower is out of contact", || {
+    others.for_each(|id| cluster.kill(id));
+    let isolated = until_some("the follower is out of contact", || {
         let read = outcome(
-            test_cluster
+            cluster
                 .at(follower)
                 .read_stale(|journal| journal.commands.len()),
         );
         let read = read.expect("stale read should not need a quorum");
         (read.since_last_contact > Duration::from_millis(300)).then_some(read)
     });
-    assert_eq!(alone.value, 1);
-    test_cluster.kill(follower);
-    test_cluster.start(follower);
-    let restarted =
-        outcome(test_cluster.at(follower).read_stale(|_| ())).expect("read should succeed");
+    assert_eq!(isolated.value, 1);
+    cluster.kill(follower);
+    cluster.start(follower);
+    let restarted = outcome(cluster.at(follower).read_stale(|_| ())).expect("read should succeed");
     assert_eq!(restarted.since_last_contact, Duration::MAX);
 }
 
@@ -154,57 +153,53 @@ fn lease_read_needs_no_round_trip() {
             (config.lease_duration, config.clock_drift) = (Some(longest), drift)
         }))
     };
-    let mut test_cluster = Journals::with(3, leases);
+    let mut cluster = Journals::with(3, leases);
     let leader = until_some("a leader", || {
-        let mut running = test_cluster.running();
+        let mut running = cluster.running();
         let leader =
             running.find(|replica| replica.status().state == littleraft::status::State::Leader);
         leader.map(|replica| replica.id().0)
     });
-    outcome(test_cluster.at(leader).propose("x".into())).expect("proposal should succeed");
+    outcome(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
     until("all followers have granted the lease", || {
-        let applied = |id| test_cluster.at(id).status().applied;
+        let applied = |id| cluster.at(id).status().applied;
         let all = [1, 2, 3].map(applied);
         all == [all[0]; 3]
     });
     let others = [1, 2, 3].into_iter().filter(|id| *id != leader);
-    others.for_each(|id| test_cluster.kill(id));
-    let read = outcome(
-        test_cluster
-            .at(leader)
-            .read(|journal| journal.commands.len()),
-    );
+    others.for_each(|id| cluster.kill(id));
+    let read = outcome(cluster.at(leader).read(|journal| journal.commands.len()));
     assert_eq!(read, Ok(1));
 }
 
 #[test]
 fn read_after_blocked_command_times_out() {
     let machine = Journal::default();
-    let hangs = machine.stuck.clone();
+    let stuck_flag = machine.stuck.clone();
     let is_stuck = machine.is_stuck.clone();
-    hangs.store(true, Ordering::SeqCst);
-    let mut test_cluster = Journals::on_threads(1);
-    test_cluster.kill(1);
-    let soon = |builder: Builder<Journal>| {
+    stuck_flag.store(true, Ordering::SeqCst);
+    let mut cluster = Journals::on_threads(1);
+    cluster.kill(1);
+    let with_short_timeout = |builder: Builder<Journal>| {
         builder.config(test_config(|config| {
             config.timeout = Duration::from_millis(500)
         }))
     };
-    test_cluster.start_with(1, machine, soon);
+    cluster.start_with(1, machine, with_short_timeout);
     // Otherwise, the command could time out before the election.
-    test_cluster.leader();
-    let stuck = test_cluster.at(1).propose("stuck".into());
+    cluster.leader();
+    let stuck = cluster.at(1).propose("stuck".into());
     until("the state machine is blocked", || {
         is_stuck.load(Ordering::SeqCst)
     });
-    let read = outcome(test_cluster.at(1).read(|journal| journal.commands.len()));
+    let read = outcome(cluster.at(1).read(|journal| journal.commands.len()));
     assert_eq!(read, Err(Unavailable::MachineBusy.into()));
     assert_eq!(
         outcome(stuck),
         Err(ProposeError::Unknown(UnknownCause::Timeout))
     );
-    hangs.store(false, Ordering::SeqCst);
+    stuck_flag.store(false, Ordering::SeqCst);
     let options = ProposeOptions::new().timeout(TIMEOUT);
-    let proposed = test_cluster.at(1).propose_with("on".into(), options);
+    let proposed = cluster.at(1).propose_with("on".into(), options);
     assert_eq!(response(proposed), Ok(2));
 }

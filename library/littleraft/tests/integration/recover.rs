@@ -52,19 +52,19 @@ fn accept() -> Recovery {
 #[test]
 fn survivor_continues_alone_and_rejects_old_members() {
     let hosts = Hosts::new();
-    let test_cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
-    test_cluster.iter().for_each(await_entry);
+    let cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
+    cluster.iter().for_each(await_entry);
     let mut acknowledged = Vec::new();
     for number in 0..70 {
         acknowledged.push(format!("command {number}"));
         let command = acknowledged[number].clone();
-        outcome(test_cluster[0].propose(command.into())).expect("proposal should succeed");
+        outcome(cluster[0].propose(command.into())).expect("proposal should succeed");
     }
-    let old_cluster = test_cluster[0].status().cluster_id;
+    let old_cluster = cluster[0].status().cluster_id;
     until("the survivor has all commands", || {
-        read_commands(&test_cluster[0]).len() == 70
+        read_commands(&cluster[0]).len() == 70
     });
-    stop(test_cluster);
+    stop(cluster);
 
     // Inspecting the survivor changes nothing, so it can be repeated.
     let survivor = inspect_cluster(hosts.data(1)).expect("inspection should succeed");
@@ -85,9 +85,9 @@ fn survivor_continues_alone_and_rejects_old_members() {
     assert_eq!(recovered.member.id, ReplicaId(1));
     assert_ne!(recovered.cluster, old_cluster);
     // Recovery is idempotent.
-    let again =
+    let repeated =
         recover_cluster(hosts.data(1), &recovery).expect("repeated recovery should succeed");
-    assert_eq!(again.cluster, recovered.cluster);
+    assert_eq!(repeated.cluster, recovered.cluster);
 
     // The survivor starts with its usual settings, and becomes the leader of a single-member
     // cluster.
@@ -110,18 +110,18 @@ fn survivor_continues_alone_and_rejects_old_members() {
         recovered.cluster
     );
     assert!(reason.contains(&expected), "{reason}");
-    let back = [second, start(&hosts, 3)];
-    outcome(back[0].propose("of the old group".into()))
+    let old_members = [second, start(&hosts, 3)];
+    outcome(old_members[0].propose("of the old cluster".into()))
         .expect("the old members should form a majority");
     assert_eq!(read_commands(&first), acknowledged);
     assert_eq!(
-        read_commands(&back[1]).len(),
+        read_commands(&old_members[1]).len(),
         71,
         "the old cluster should have no writes from the new one"
     );
     assert_eq!((first.status().term, voters(&first)), (term, vec![1]));
     assert_eq!(first.status().stopped, None);
-    stop(back);
+    stop(old_members);
 
     // A new member can join as usual, and so can an old member whose data directory was wiped.
 
@@ -155,16 +155,16 @@ fn survivor_continues_alone_and_rejects_old_members() {
 #[test]
 fn recovery_commits_uncommitted_entries() {
     let hosts = Hosts::new();
-    let mut test_cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
-    test_cluster.iter().for_each(await_entry);
+    let mut cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
+    cluster.iter().for_each(await_entry);
     // The leader must not step down between losing its followers and appending the last entry.
-    let mut patient = timing();
-    patient.election = std::time::Duration::from_secs(5);
-    outcome(test_cluster[0].set_timing(patient)).expect("timing should be accepted");
-    outcome(test_cluster[0].propose("sure".into())).expect("proposal should succeed");
-    let leader = find_leader(&test_cluster);
-    let leader = test_cluster.swap_remove(leader);
-    stop(test_cluster);
+    let mut long_election = timing();
+    long_election.election = std::time::Duration::from_secs(5);
+    outcome(cluster[0].set_timing(long_election)).expect("timing should be accepted");
+    outcome(cluster[0].propose("sure".into())).expect("proposal should succeed");
+    let leader = find_leader(&cluster);
+    let leader = cluster.swap_remove(leader);
+    stop(cluster);
     let before = leader.status().last_index;
     let pending = leader.propose("perhaps".into());
     until("the entry is durable", || leader.status().durable > before);
@@ -199,18 +199,18 @@ fn receive(hosts: &Hosts, from: u64, to: u64) -> LogId {
 #[test]
 fn recovery_uses_received_snapshot_ahead_of_log() {
     let hosts = Hosts::new();
-    let mut test_cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
-    test_cluster.iter().for_each(await_entry);
-    outcome(test_cluster[0].propose("early".into())).expect("proposal should succeed");
+    let mut cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
+    cluster.iter().for_each(await_entry);
+    outcome(cluster[0].propose("early".into())).expect("proposal should succeed");
     until("the third replica has the command", || {
-        read_commands(&test_cluster[2]).len() == 1
+        read_commands(&cluster[2]).len() == 1
     });
-    stop(test_cluster.pop());
+    stop(cluster.pop());
     for number in 0..70 {
-        outcome(test_cluster[0].propose(format!("late {number}").into()))
+        outcome(cluster[0].propose(format!("late {number}").into()))
             .expect("proposal should succeed");
     }
-    stop(test_cluster);
+    stop(cluster);
     let log = inspect_cluster(hosts.data(3))
         .expect("inspection should succeed")
         .last;
@@ -224,11 +224,11 @@ fn recovery_uses_received_snapshot_ahead_of_log() {
 
     // A corrupt snapshot must cause an error instead of being ignored, because the snapshot shows
     // that the replica had received newer data than its log contains.
-    let sound = fs::read(&received).expect("file should be readable");
-    fs::write(&received, &sound[..sound.len() - 1]).expect("write should succeed");
+    let intact = fs::read(&received).expect("file should be readable");
+    fs::write(&received, &intact[..intact.len() - 1]).expect("write should succeed");
     let error = inspect_cluster(hosts.data(3)).expect_err("inspection should fail");
     assert!(matches!(error, RecoverError::Corrupt(_)), "{error}");
-    fs::write(&received, sound).expect("write should succeed");
+    fs::write(&received, intact).expect("write should succeed");
 
     let recovered = recover_cluster(hosts.data(3), &accept()).expect("recovery should succeed");
     assert_eq!(recovered.survivor.last, newer);
@@ -236,15 +236,15 @@ fn recovery_uses_received_snapshot_ahead_of_log() {
     let third = start(&hosts, 3);
     await_leadership(&third);
     assert_eq!(voters(&third), [3]);
-    let there = read_commands(&third);
-    assert_eq!(there[..2], ["early", "late 0"]);
-    assert!(there.len() as u64 <= newer.index);
+    let commands = read_commands(&third);
+    assert_eq!(commands[..2], ["early", "late 0"]);
+    assert!(commands.len() as u64 <= newer.index);
     outcome(third.propose("on".into())).expect("proposal should succeed");
     stop([third]);
     let third = start(&hosts, 3);
     assert_eq!(
         read_commands(&third),
-        [&there[..], &["on".to_owned()]].concat()
+        [&commands[..], &["on".to_owned()]].concat()
     );
 }
 
@@ -256,12 +256,12 @@ fn durable_state_machine_resumes_with_new_membership() {
         let machine = Counter::open(&disks[id as usize - 1]);
         start_with(&hosts, hosts.initial(id, 3), machine)
     };
-    let test_cluster: Vec<_> = (1..=3).map(start).collect();
-    test_cluster.iter().for_each(await_entry);
+    let cluster: Vec<_> = (1..=3).map(start).collect();
+    cluster.iter().for_each(await_entry);
     for total in 1..=70 {
-        assert_eq!(outcome(test_cluster[2].propose("+1".into())), Ok(total));
+        assert_eq!(outcome(cluster[2].propose("+1".into())), Ok(total));
     }
-    stop(test_cluster);
+    stop(cluster);
     let (count, position, _) = disks[2].at();
     assert!(count > 0 && position.index > 0);
 
@@ -271,8 +271,8 @@ fn durable_state_machine_resumes_with_new_membership() {
     let beyond = LogId::new(survivor.last.index + 5, survivor.last.term);
     let error = recover_cluster(hosts.data(3), &accept().machine(&counter_at(beyond)));
     let error = error.expect_err("recovery should fail").to_string();
-    let said = format!("the state machine is at {beyond}, which does not match");
-    assert!(error.contains(&said), "{error}");
+    let message = format!("the state machine is at {beyond}, which does not match");
+    assert!(error.contains(&message), "{error}");
     assert_eq!(inspect_cluster(hosts.data(3)).expect("again"), survivor);
 
     let recovery = accept()
@@ -298,25 +298,25 @@ fn durable_state_machine_resumes_with_new_membership() {
 }
 
 fn rejection(at: &Path) -> String {
-    let looked = inspect_cluster(at).map(drop);
+    let inspected = inspect_cluster(at).map(drop);
     let error = recover_cluster(at, &accept()).expect_err("recovery should fail");
-    let said = error.to_string();
-    match &looked {
+    let message = error.to_string();
+    match &inspected {
         // This error applies only to the recovery, not to the inspection.
         Ok(()) => assert!(matches!(error, RecoverError::Alone { .. })),
-        Err(error) => assert_eq!(error.to_string(), said),
+        Err(error) => assert_eq!(error.to_string(), message),
     }
-    said
+    message
 }
 
 #[test]
 fn unrecoverable_directory_is_rejected_with_reason() {
     let hosts = Hosts::new();
     let about = |host, text| format!("{} {text}", hosts.data(host).display());
-    let nothing = rejection(&hosts.data(9));
+    let missing = rejection(&hosts.data(9));
     assert!(
-        nothing.contains(&about(9, "contains no replica")),
-        "{nothing}"
+        missing.contains(&about(9, "contains no replica")),
+        "{missing}"
     );
     assert!(
         !hosts.data(9).exists(),
@@ -331,28 +331,31 @@ fn unrecoverable_directory_is_rejected_with_reason() {
         "{running}"
     );
     stop([alone]);
-    let said = rejection(&hosts.data(1));
-    assert!(said.contains("is already the only voter"), "{said}");
+    let message = rejection(&hosts.data(1));
+    assert!(message.contains("is already the only voter"), "{message}");
 
     stop([hosts.start(hosts.idle(2))]);
-    let said = rejection(&hosts.data(2));
-    assert!(said.contains(&about(2, "contains no replica")), "{said}");
+    let message = rejection(&hosts.data(2));
+    assert!(
+        message.contains(&about(2, "contains no replica")),
+        "{message}"
+    );
 
     stop([hosts.start(hosts.on(3, 3).members([(3, hosts.address(3))]))]);
     let manifest = hosts.data(3).join("manifest");
-    fs::write(&manifest, "rotten").expect("write should succeed");
-    let said = rejection(&hosts.data(3));
-    assert!(said.contains(" is corrupt at byte "), "{said}");
+    fs::write(&manifest, "corrupt").expect("write should succeed");
+    let message = rejection(&hosts.data(3));
+    assert!(message.contains(" is corrupt at byte "), "{message}");
 }
 
 #[test]
 fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
     let hosts = Hosts::new();
-    let test_cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
-    test_cluster.iter().for_each(await_entry);
-    assert_eq!(outcome(test_cluster[2].propose("first".into())), Ok(1));
-    outcome(test_cluster[2].take_snapshot()).expect("snapshot should succeed");
-    stop(test_cluster);
+    let cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
+    cluster.iter().for_each(await_entry);
+    assert_eq!(outcome(cluster[2].propose("first".into())), Ok(1));
+    outcome(cluster[2].take_snapshot()).expect("snapshot should succeed");
+    stop(cluster);
     let last = inspect_cluster(hosts.data(3)).expect("inspects").last;
     let ahead = accept().machine(&counter_at(LogId::new(last.index + 1, last.term)));
     let error = recover_cluster(hosts.data(3), &ahead).expect_err("recovery should fail");

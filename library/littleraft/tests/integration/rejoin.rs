@@ -129,12 +129,12 @@ fn running_member_is_not_replaced() {
     // The reason must come from the leader, even if that is not the first member.
     make_leader(&second);
     // The running member must be in contact with the leader, and must not count as silent.
-    let patient = Timing {
+    let long_election = Timing {
         election: 2 * TIMEOUT,
         ..timing()
     };
     until_some("the long timeout", || {
-        outcome(third.set_timing(patient)).ok()
+        outcome(third.set_timing(long_election)).ok()
     });
     let before = third.status().members;
     let empty = hosts.start(hosts.initial(3, 3).data_dir(hosts.data(5)));

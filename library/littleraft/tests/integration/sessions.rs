@@ -13,7 +13,7 @@ use crate::common::{
     Journal, Journals, VirtualTime, outcome, prepared, read_commands, response, stop, test_builder,
 };
 
-fn under(request_id: RequestId) -> ProposeOptions {
+fn with_id(request_id: RequestId) -> ProposeOptions {
     ProposeOptions::new().request_id(request_id)
 }
 
@@ -30,25 +30,25 @@ fn retry_on_any_replica_returns_original_response() {
     let first = session.next_request_id();
     let second = session.next_request_id();
     for id in [follower, leader, follower] {
-        let answered = response(cluster.at(id).propose_with("first".into(), under(first)));
-        assert_eq!(answered, Ok(1));
+        let result = response(cluster.at(id).propose_with("first".into(), with_id(first)));
+        assert_eq!(result, Ok(1));
     }
     assert_eq!(
         response(
             cluster
                 .at(leader)
-                .propose_with("second".into(), under(second))
+                .propose_with("second".into(), with_id(second))
         ),
         Ok(2)
     );
     cluster.kill(leader);
-    let answered = response(
+    let result = response(
         cluster
             .at(follower)
-            .propose_with("first".into(), under(first)),
+            .propose_with("first".into(), with_id(first)),
     );
     assert_eq!(
-        answered,
+        result,
         Ok(1),
         "the next leader should return the same response"
     );
@@ -71,13 +71,13 @@ fn durable_state_machine_persists_sessions() {
     let mut session = outcome(replica.register_session()).expect("session should be registered");
     let request_id = session.next_request_id();
     assert_eq!(
-        response(replica.propose_with("+1".into(), under(request_id))),
+        response(replica.propose_with("+1".into(), with_id(request_id))),
         Ok(1)
     );
     stop([replica]);
     let replica = start();
     assert_eq!(
-        response(replica.propose_with("+1".into(), under(request_id))),
+        response(replica.propose_with("+1".into(), with_id(request_id))),
         Ok(1)
     );
     assert_eq!(outcome(replica.propose("+1".into())), Ok(2));
@@ -85,9 +85,9 @@ fn durable_state_machine_persists_sessions() {
 
 /// A state machine that does not store its responses.
 #[derive(Default)]
-struct Mute;
+struct WithoutResponses;
 
-impl RawStateMachine for Mute {
+impl RawStateMachine for WithoutResponses {
     type Kind = InMemory;
     type Command = Bytes;
     type Response = ();
@@ -109,10 +109,10 @@ impl RawStateMachine for Mute {
 #[test]
 fn sessions_require_a_response_encoding() {
     let _time = VirtualTime::start();
-    let replica = test_builder::<Mute>(1)
+    let replica = test_builder::<WithoutResponses>(1)
         .members([(1, "")])
         .disk(MemoryDisk::new())
-        .start(|| Mute)
+        .start(|| WithoutResponses)
         .expect("replica should start");
     let rejected = outcome(replica.register_session());
     assert!(
@@ -123,7 +123,7 @@ fn sessions_require_a_response_encoding() {
         number: 1,
         settled: 1,
     };
-    let rejected = response(replica.propose_with("x".into(), under(request_id)));
+    let rejected = response(replica.propose_with("x".into(), with_id(request_id)));
     assert!(
         matches!(&rejected, Err(ProposeError::Invalid(text)) if text.contains("RESPONSE_ENCODING"))
     );

@@ -21,12 +21,12 @@ fn read_can_stop_replica_that_is_already_stopping() {
     let cluster = Journals::on_threads(1);
     cluster.leader();
     let (begin, started) = channel();
-    let (let_go, may_go) = channel();
+    let (resume, may_resume) = channel();
     let reader = cluster.at(1).clone();
     let first = thread::spawn(move || {
         outcome(reader.read_stale(move |_| {
             begin.send(()).expect("channel should be open");
-            may_go.recv().expect("channel should be open");
+            may_resume.recv().expect("channel should be open");
         }))
     });
     started.recv().expect("channel should be open");
@@ -35,7 +35,7 @@ fn read_can_stop_replica_that_is_already_stopping() {
     let replica = cluster.at(1).clone();
     let stopping = replica.stop();
     until_some("the replica stops", || cluster.at(1).status().stopped);
-    let_go.send(()).expect("channel should be open");
+    resume.send(()).expect("channel should be open");
     assert_eq!(outcome(stopping), Ok(()));
     assert!(first.join().expect("thread should not panic").is_ok());
     assert!(outcome(second).is_ok());
@@ -47,9 +47,9 @@ fn dropping_last_handle_does_not_block() {
     let mut cluster = Journals::on_threads(1);
     cluster.kill(1);
     let machine = Journal::default();
-    let hangs = machine.stuck.clone();
+    let stuck = machine.stuck.clone();
     let is_stuck = machine.is_stuck.clone();
-    hangs.store(true, Ordering::SeqCst);
+    stuck.store(true, Ordering::SeqCst);
     cluster.start_with(1, machine, |builder| builder);
     drop(cluster.at(1).propose("stuck".into()));
     until("the state machine is blocked", || {
@@ -59,7 +59,7 @@ fn dropping_last_handle_does_not_block() {
     drop(cluster.replicas[0].take());
     assert!(!stopping.is_ready(), "the command should still be running");
 
-    hangs.store(false, Ordering::SeqCst);
+    stuck.store(false, Ordering::SeqCst);
     assert_eq!(outcome(stopping), Ok(()));
     cluster.start(1);
     assert_eq!(outcome(cluster.at(1).propose("on".into())), Ok(2));

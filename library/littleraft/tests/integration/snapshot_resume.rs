@@ -13,10 +13,10 @@ fn snapshot_transfer_resumes_after_receiver_restart() {
     let cluster = ProxiedCluster::new();
     let pair = filled(&cluster);
     let straggler = cluster.start(STRAGGLER, Journal::default());
-    let before_cut = cluster.cut_in_the_middle(&pair);
+    let before_cut = cluster.interrupt_transfer(&pair);
     stop([straggler]);
     let straggler = cluster.start(STRAGGLER, Journal::default());
-    cluster.proxy.mend();
+    cluster.proxy.heal();
     assert_caught_up(&straggler, &pair[0]);
     cluster.assert_little_was_resent(before_cut);
 }
@@ -26,14 +26,15 @@ fn snapshot_transfer_resumes_under_new_leader() {
     let cluster = ProxiedCluster::new();
     let pair = filled(&cluster);
     let straggler = cluster.start(STRAGGLER, Journal::default());
-    let before_cut = cluster.cut_in_the_middle(&pair);
+    let before_cut = cluster.interrupt_transfer(&pair);
     let before = find_leader(&pair);
     let next = ReplicaId(2 - before as u64);
     until("the other replica is the leader", || {
-        let _it_may_lead_no_more = outcome(pair[before].transfer_leadership(Some(next)));
+        // This fails if an earlier attempt has already moved the leadership.
+        let _ = outcome(pair[before].transfer_leadership(Some(next)));
         pair[1 - before].status().state == State::Leader
     });
-    cluster.proxy.mend();
+    cluster.proxy.heal();
     assert_caught_up(&straggler, &pair[0]);
     cluster.assert_little_was_resent(before_cut);
 }
@@ -56,12 +57,12 @@ fn streamed_snapshot_transfer_resumes() {
         assert_eq!(outcome(pair[0].propose("+1".into())), Ok(total));
     }
     let straggler = start(STRAGGLER);
-    let before_cut = cluster.cut_in_the_middle(&pair);
+    let before_cut = cluster.interrupt_transfer(&pair);
     stop([straggler]);
     let straggler = start(STRAGGLER);
-    cluster.proxy.mend();
-    let seen = outcome(straggler.read(|counter| (counter.count, counter.applied_here)));
-    let (count, applied) = seen.expect("read should succeed");
+    cluster.proxy.heal();
+    let counts = outcome(straggler.read(|counter| (counter.count, counter.applied_here)));
+    let (count, applied) = counts.expect("read should succeed");
     assert_eq!(count, total);
     assert!(
         applied < total,

@@ -70,15 +70,15 @@ fn cluster_with_switches() -> (
 /// Such a read would deadlock.
 #[test]
 fn blocking_wait_inside_read_panics() {
-    let test_cluster = Journals::on_threads(1);
-    test_cluster.leader();
-    let replica = test_cluster.at(1).clone();
-    let waits = move |_: &Journal| replica.propose("never".into()).wait().is_ok();
+    let cluster = Journals::on_threads(1);
+    cluster.leader();
+    let replica = cluster.at(1).clone();
+    let blocking_read = move |_: &Journal| replica.propose("never".into()).wait().is_ok();
     assert_eq!(
-        outcome(test_cluster.at(1).read(waits)),
+        outcome(cluster.at(1).read(blocking_read)),
         Err(ReadError::Panicked)
     );
-    assert!(outcome(test_cluster.at(1).propose("after".into())).is_ok());
+    assert!(outcome(cluster.at(1).propose("after".into())).is_ok());
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn reads_beyond_limit_are_rejected() {
 /// Asserts that the number of queued reads is limited. The state machine is blocked while applying
 /// a command, so no read is served.
 fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, ReadError>) {
-    let test_cluster = Journals::on_threads(0);
+    let cluster = Journals::on_threads(0);
     let machine = Journal::default();
     let stuck = machine.stuck.clone();
     let is_stuck = machine.is_stuck.clone();
@@ -102,11 +102,11 @@ fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, Re
         .members([(1, "")])
         .timing(timing())
         .disk(MemoryDisk::new())
-        .cluster(test_cluster.hub.link(1))
+        .cluster(cluster.hub.link(1))
         .start(prepared(machine))
         .expect("replica should start");
     stuck.store(true, Ordering::SeqCst);
-    let holds_up = replica.propose("stuck".into());
+    let blocking = replica.propose("stuck".into());
     until("the state machine is blocked", || {
         is_stuck.load(Ordering::SeqCst)
     });
@@ -126,7 +126,7 @@ fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, Re
     assert_eq!(outcome(rejected).err(), Some(Unavailable::Busy.into()));
 
     stuck.store(false, Ordering::SeqCst);
-    assert_eq!(outcome(holds_up), Ok(1));
+    assert_eq!(outcome(blocking), Ok(1));
     reads.retain(|read| !read.is_ready());
     for read in reads {
         outcome(read)
@@ -140,16 +140,16 @@ fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, Re
 /// thread.
 #[test]
 fn continuous_stale_reads_do_not_starve_apply() {
-    let test_cluster = Journals::on_threads(3);
-    let leader = test_cluster.at(test_cluster.leader());
-    let mut replicas = test_cluster.running();
+    let cluster = Journals::on_threads(3);
+    let leader = cluster.at(cluster.leader());
+    let mut replicas = cluster.running();
     let follower = replicas.find(|replica| replica.id() != leader.id());
     let follower = follower.expect("a follower should exist");
-    let is_over = AtomicBool::new(false);
+    let is_done = AtomicBool::new(false);
     thread::scope(|scope| {
         for _ in 0..3 {
             scope.spawn(|| {
-                while !is_over.load(Ordering::SeqCst) {
+                while !is_done.load(Ordering::SeqCst) {
                     let slow = |_: &Journal| thread::sleep(Duration::from_millis(2));
                     outcome(follower.read_stale(slow)).expect("read should succeed");
                 }
@@ -165,48 +165,48 @@ fn continuous_stale_reads_do_not_starve_apply() {
         while follower.status().applied < last && started_at.elapsed() < TIMEOUT {
             thread::sleep(Duration::from_millis(5));
         }
-        is_over.store(true, Ordering::SeqCst);
+        is_done.store(true, Ordering::SeqCst);
         assert_eq!(follower.status().applied, last);
     });
 }
 
 #[test]
 fn forwarded_proposals_each_get_their_own_response() {
-    let test_cluster = Journals::on_threads(3);
-    let leader = test_cluster.leader();
+    let cluster = Journals::on_threads(3);
+    let leader = cluster.leader();
     let threads: Vec<_> = (1..=3)
         .flat_map(|id| [id, id])
         .map(|id| {
-            let replica = test_cluster.at(id).clone();
+            let replica = cluster.at(id).clone();
             thread::spawn(move || -> Vec<usize> {
-                let pendings: Vec<_> = (0..500)
+                let proposals: Vec<_> = (0..500)
                     .map(|i| replica.propose(format!("{id} {i}").into()))
                     .collect();
-                let ended = pendings.into_iter().map(outcome);
+                let ended = proposals.into_iter().map(outcome);
                 ended
-                    .map(|answer| answer.expect("proposal should succeed"))
+                    .map(|response| response.expect("proposal should succeed"))
                     .collect()
             })
         })
         .collect();
-    let mut answers: Vec<usize> = threads
+    let mut responses: Vec<usize> = threads
         .into_iter()
         .flat_map(|thread| thread.join().expect("thread should not panic"))
         .collect();
-    answers.sort_unstable();
-    assert_eq!(answers, (1..=3000).collect::<Vec<_>>());
-    assert_eq!(test_cluster.leader(), leader);
+    responses.sort_unstable();
+    assert_eq!(responses, (1..=3000).collect::<Vec<_>>());
+    assert_eq!(cluster.leader(), leader);
 }
 
 #[test]
 fn failed_append_on_log_thread_stops_replica() {
-    let test_cluster = Journals::on_threads(0);
+    let cluster = Journals::on_threads(0);
     let disk = FaultyDisk::in_memory();
     let replica = test_builder::<Journal>(1)
         .members([(1, "")])
         .timing(timing())
         .disk(disk.clone())
-        .cluster(test_cluster.hub.link(1))
+        .cluster(cluster.hub.link(1))
         .start(Journal::default)
         .expect("replica should start");
     assert_eq!(outcome(replica.propose("1".into())), Ok(1));
@@ -219,10 +219,10 @@ fn failed_append_on_log_thread_stops_replica() {
 
 #[test]
 fn abandoned_pending_does_not_delay_others() {
-    let test_cluster = Journals::on_threads(3);
-    let leader = test_cluster.leader();
-    drop(test_cluster.at(leader).propose("dropped".into()));
-    let pending = test_cluster.at(leader).propose("late".into());
+    let cluster = Journals::on_threads(3);
+    let leader = cluster.leader();
+    drop(cluster.at(leader).propose("dropped".into()));
+    let pending = cluster.at(leader).propose("late".into());
     let pending = match pending.wait_timeout(Duration::from_nanos(1)) {
         Ok(outcome) => return assert_eq!(outcome, Ok(2)),
         Err(pending) => pending,
@@ -232,9 +232,9 @@ fn abandoned_pending_does_not_delay_others() {
 
 /// Bootstraps a cluster of three, and restarts only its first member, on this transport.
 fn restart_without_peers(transport: impl Cluster) -> Replica<Journal> {
-    let mut test_cluster = Journals::stopped(MemoryCluster::new(), 3).started(|builder| builder);
-    (1..=3).for_each(|id| test_cluster.kill(id));
-    let builder = test_cluster.builder(1).cluster(transport);
+    let mut cluster = Journals::stopped(MemoryCluster::new(), 3).started(|builder| builder);
+    (1..=3).for_each(|id| cluster.kill(id));
+    let builder = cluster.builder(1).cluster(transport);
     builder
         .start(Journal::default)
         .expect("replica should start")
@@ -332,7 +332,7 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
         sent,
     };
     let replica = restart_without_peers(cluster);
-    let parked = replica.propose("waits for a leader".into());
+    let queued = replica.propose("waits for a leader".into());
     // The replica sends a message to a peer. The test sends it back as if it came from that peer,
     // which forces the replica to respond.
     let mut request = messages
@@ -348,12 +348,12 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
     inbox.deliver(request);
     let reason = until_some("the replica stops", || replica.status().stopped);
     assert_eq!(reason, StopReason::Panic("injected panic".into()));
-    assert_eq!(outcome(parked), Err(Unavailable::Stopped.into()));
+    assert_eq!(outcome(queued), Err(Unavailable::Stopped.into()));
     let late = outcome(replica.propose("late".into()));
     assert_eq!(late, Err(Unavailable::Stopped.into()));
     // Other replicas in the process are unaffected.
-    let test_cluster = Journals::on_threads(1);
-    assert_eq!(outcome(test_cluster.at(1).propose("on".into())), Ok(1));
+    let cluster = Journals::on_threads(1);
+    assert_eq!(outcome(cluster.at(1).propose("on".into())), Ok(1));
 }
 
 /// A transport that records the sequence number of every outgoing append, by recipient.
@@ -385,19 +385,19 @@ impl Cluster for Recording {
 
 #[test]
 fn messages_are_sent_in_order() {
-    let mut test_cluster = Journals::stopped(MemoryCluster::new(), 3);
+    let mut cluster = Journals::stopped(MemoryCluster::new(), 3);
     let all = [(); 3].map(|()| Arc::new(Mutex::new(BTreeMap::new())));
     for (id, numbers) in (1..=3).zip(&all) {
-        let hub = test_cluster.hub.clone();
-        test_cluster.start_with(id, Journal::default(), |builder| {
+        let hub = cluster.hub.clone();
+        cluster.start_with(id, Journal::default(), |builder| {
             builder.cluster(Recording {
                 link: Box::new(hub.link(id)),
                 numbers: numbers.clone(),
             })
         });
     }
-    test_cluster.disable_elections();
-    let leader = test_cluster.leader();
+    cluster.disable_elections();
+    let leader = cluster.leader();
     // Discard the messages of any earlier term.
     all[leader as usize - 1]
         .lock()
@@ -407,7 +407,7 @@ fn messages_are_sent_in_order() {
         for _ in 0..4 {
             scope.spawn(|| {
                 for _ in 0..200 {
-                    let replica = test_cluster.at(leader);
+                    let replica = cluster.at(leader);
                     let proposed = replica.propose("x".into());
                     let read = replica.read(|_| ());
                     outcome(proposed).expect("proposal should succeed");
@@ -430,34 +430,34 @@ fn messages_are_sent_in_order() {
 
 #[test]
 fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
-    let (test_cluster, switches) = cluster_with_switches();
-    let leader = test_cluster.leader();
-    let follower = test_cluster.follower();
+    let (cluster, switches) = cluster_with_switches();
+    let leader = cluster.leader();
+    let follower = cluster.follower();
     let (stuck, is_stuck) = &switches[follower as usize - 1];
     // First wait until the leader has appended its internal entries, which are not passed to the
     // state machine.
     until("the follower has applied all entries", || {
-        let status = test_cluster.at(follower).status();
-        status.applied > 0 && status.applied == test_cluster.at(leader).status().last_index
+        let status = cluster.at(follower).status();
+        status.applied > 0 && status.applied == cluster.at(leader).status().last_index
     });
     stuck.store(true, Ordering::SeqCst);
-    let held_up = thread::spawn({
-        let leader = test_cluster.at(leader).clone();
+    let blocking = thread::spawn({
+        let leader = cluster.at(leader).clone();
         move || outcome(leader.propose("stuck".into()))
     });
     until("the state machine is blocked", || {
         is_stuck.load(Ordering::SeqCst)
     });
     for _ in 0..100 {
-        outcome(test_cluster.at(leader).propose("on".into())).expect("a majority should be up");
+        outcome(cluster.at(leader).propose("on".into())).expect("a majority should be up");
     }
-    let last = test_cluster.at(leader).status().committed;
-    let status = await_status(test_cluster.at(follower), |status| status.durable >= last);
+    let last = cluster.at(leader).status().committed;
+    let status = await_status(cluster.at(follower), |status| status.durable >= last);
     assert!(status.applied < last, "the follower should be blocked");
     stuck.store(false, Ordering::SeqCst);
-    assert_eq!(held_up.join().expect("thread should not panic"), Ok(1));
+    assert_eq!(blocking.join().expect("thread should not panic"), Ok(1));
     until("the follower catches up", || {
-        test_cluster.at(follower).status().applied >= last
+        cluster.at(follower).status().applied >= last
     });
     assert_eq!(status.leader, Some(ReplicaId(leader)));
 }

@@ -83,12 +83,12 @@ fn cluster_with_witness_survives_loss_of_full_replica() {
     stop([first]);
     await_leadership(&second);
     await_following(&witness, 2);
-    let begin = second.status().last_index;
+    let start = second.status().last_index;
     propose(&second, 50);
     // The witness keeps all entries that only one full replica has, even across a restart.
     let has_entries = || {
         let stored = stored_indices(&witness_dir);
-        (begin + 1..=begin + 50).all(|index| stored.contains(&index))
+        (start + 1..=start + 50).all(|index| stored.contains(&index))
     };
     assert!(has_entries());
     outcome(witness.stop()).expect("witness should stop cleanly");
@@ -97,7 +97,7 @@ fn cluster_with_witness_survives_loss_of_full_replica() {
     assert!(has_entries());
 
     let first = start_full(&hosts, 1);
-    await_discard(&witness_dir, begin + 50);
+    await_discard(&witness_dir, start + 50);
     assert_eq!(read_commands(&first).len(), 100);
     assert_eq!(read_commands(&first), read_commands(&second));
 }
@@ -114,8 +114,8 @@ fn witness_supplies_entries_that_only_it_has() {
     stop([leader]);
     hosts.hub().heal();
     await_leadership(&other);
-    let there = read_commands(&other);
-    assert_eq!(there.len(), 6, "{there:?}");
+    let commands = read_commands(&other);
+    assert_eq!(commands.len(), 6, "{commands:?}");
 }
 
 fn joiner<M: RawStateMachine>(id: u64) -> Builder<M> {
@@ -129,15 +129,15 @@ fn witness_joins_and_leaves() {
     let witness = joiner(WITNESS)
         .start_witness()
         .expect("witness should start");
-    let joins = MemberChange::new().add_witness(WITNESS, WITNESS.to_string());
-    let joined = outcome(cluster.at(1).change_members(joins)).expect("witness should be added");
+    let addition = MemberChange::new().add_witness(WITNESS, WITNESS.to_string());
+    let joined = outcome(cluster.at(1).change_members(addition)).expect("witness should be added");
     assert!(joined.is_voter(ReplicaId(WITNESS)) && joined.is_witness(ReplicaId(WITNESS)));
     let leader = cluster.leader();
     cluster.hub.isolate(3 - leader);
     outcome(cluster.at(leader).propose("x".into())).expect("witness should complete the quorum");
     cluster.hub.heal();
-    let away = MemberChange::new().remove(WITNESS);
-    reduce_voters(cluster.at(leader), away);
+    let removal = MemberChange::new().remove(WITNESS);
+    reduce_voters(cluster.at(leader), removal);
     until_some("the witness stops", || witness.status().stopped);
 }
 
@@ -152,15 +152,15 @@ fn witness_cannot_become_leader_or_only_voter() {
     assert!(
         matches!(to(9), Err(TransferError::Invalid(text)) if text.contains("9 is not a voter"))
     );
-    let soon = MemberChange::new;
+    let new_change = MemberChange::new;
     for (change, error, text) in [
         (
-            soon().set_priority(WITNESS, 1),
+            new_change().set_priority(WITNESS, 1),
             ChangeError::Witness(id),
             "replica 3 is a witness and cannot become leader",
         ),
         (
-            soon().remove(1).demote(2),
+            new_change().remove(1).demote(2),
             ChangeError::NoVoters,
             "keep a voter that is not a witness",
         ),

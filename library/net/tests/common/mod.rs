@@ -29,21 +29,21 @@ pub struct Record {
 #[derive(Default)]
 pub struct Recorder {
     record: Mutex<Record>,
-    news: Condvar,
+    changed: Condvar,
 }
 
 impl Recorder {
-    /// Waits until `wanted` returns a value.
-    pub fn wait<T>(&self, what: &str, mut wanted: impl FnMut(&Record) -> Option<T>) -> T {
+    /// Waits until `find` returns a value.
+    pub fn wait<T>(&self, what: &str, mut find: impl FnMut(&Record) -> Option<T>) -> T {
         let end = Instant::now() + TIMEOUT;
         let mut record = self.record.lock().unwrap();
         loop {
-            if let Some(found) = wanted(&record) {
+            if let Some(found) = find(&record) {
                 return found;
             }
-            let left = end.saturating_duration_since(Instant::now());
-            assert!(!left.is_zero(), "timed out waiting for {what}");
-            record = self.news.wait_timeout(record, left).unwrap().0;
+            let remaining = end.saturating_duration_since(Instant::now());
+            assert!(!remaining.is_zero(), "timed out waiting for {what}");
+            record = self.changed.wait_timeout(record, remaining).unwrap().0;
         }
     }
 
@@ -56,32 +56,33 @@ impl Recorder {
     pub fn wait_rejection(&self, part: &str) -> Rejection {
         self.wait(part, |record| {
             let mut all = record.rejected.iter();
-            all.find(|it| it.to_string().contains(part)).cloned()
+            all.find(|rejection| rejection.to_string().contains(part))
+                .cloned()
         })
     }
 
-    pub fn with<T>(&self, look: impl FnOnce(&mut Record) -> T) -> T {
-        look(&mut self.record.lock().unwrap())
+    pub fn with<T>(&self, read: impl FnOnce(&mut Record) -> T) -> T {
+        read(&mut self.record.lock().unwrap())
     }
 
-    fn note(&self, note: impl FnOnce(&mut Record)) {
-        note(&mut self.record.lock().unwrap());
-        self.news.notify_all();
+    fn update(&self, update: impl FnOnce(&mut Record)) {
+        update(&mut self.record.lock().unwrap());
+        self.changed.notify_all();
     }
 }
 
 impl Handler for Recorder {
     fn deliver(&self, message: Message) {
-        self.note(|record| record.messages.push(message));
+        self.update(|record| record.messages.push(message));
     }
     fn unreachable(&self, address: &str, error: &io::Error) {
-        self.note(|record| record.unreachable.push((address.into(), error.to_string())));
+        self.update(|record| record.unreachable.push((address.into(), error.to_string())));
     }
     fn crashed(&self, address: &str) {
-        self.note(|record| record.crashed.push(address.into()));
+        self.update(|record| record.crashed.push(address.into()));
     }
     fn rejected(&self, rejection: Rejection) {
-        self.note(|record| record.rejected.push(rejection));
+        self.update(|record| record.rejected.push(rejection));
     }
 }
 
@@ -97,7 +98,7 @@ pub fn address(listener: &Listener) -> String {
     listener.local_addr().to_string()
 }
 
-pub struct End {
+pub struct Endpoint {
     pub tcp: Tcp,
     pub recorder: Arc<Recorder>,
     pub address: String,
@@ -105,25 +106,28 @@ pub struct End {
     _watchdog: Watchdog,
 }
 
-impl End {
+impl Endpoint {
     pub fn send(&self, address: &str, message: Message) {
         self.tcp.send(address, &message);
     }
 
     pub fn wait_unreachable(&self, part: &str, count: usize) {
         self.recorder.wait(part, |record| {
-            let mut errors = record.unreachable.iter().filter(|it| it.1.contains(part));
+            let mut errors = record
+                .unreachable
+                .iter()
+                .filter(|(_, error)| error.contains(part));
             errors.nth(count - 1).map(drop)
         });
     }
 }
 
-pub fn start(listener: Listener) -> End {
+pub fn start(listener: Listener) -> Endpoint {
     let recorder = Arc::new(Recorder::default());
     let address = address(&listener);
     let handler: Arc<dyn Handler> = recorder.clone();
     let tcp = listener.start(handler).unwrap();
-    End {
+    Endpoint {
         tcp,
         recorder,
         address,
@@ -131,7 +135,7 @@ pub fn start(listener: Listener) -> End {
     }
 }
 
-pub fn pair(options: Options) -> (End, End) {
+pub fn pair(options: Options) -> (Endpoint, Endpoint) {
     (
         start(listen_with(options.clone())),
         start(listen_with(options)),
@@ -177,8 +181,8 @@ pub fn append(from: u64, to: u64, number: u64, payload: Bytes) -> Message {
     message(from, to, Body::AppendEntries(append))
 }
 
-pub fn piece(from: u64, to: u64, offset: u64, data: Bytes) -> Message {
-    let piece = InstallSnapshot {
+pub fn chunk(from: u64, to: u64, offset: u64, data: Bytes) -> Message {
+    let chunk = InstallSnapshot {
         number: 1,
         base: SnapshotMeta::default(),
         content: Content::Streamed(1),
@@ -186,14 +190,14 @@ pub fn piece(from: u64, to: u64, offset: u64, data: Bytes) -> Message {
         data,
         done: false,
     };
-    message(from, to, Body::InstallSnapshot(piece.into()))
+    message(from, to, Body::InstallSnapshot(chunk.into()))
 }
 
 pub fn number(message: &Message) -> u64 {
     match &message.body {
         Body::ReadIndex(number) => *number,
         Body::AppendEntries(append) => append.stamp.number,
-        Body::InstallSnapshot(piece) => piece.offset,
+        Body::InstallSnapshot(chunk) => chunk.offset,
         other => panic!("unexpected message: {other:?}"),
     }
 }

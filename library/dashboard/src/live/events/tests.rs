@@ -23,8 +23,8 @@ fn leadership(state: State, leader: Option<ReplicaId>) -> RaftEvent {
 }
 
 /// Returns every Raft event, with every cause.
-fn of_the_algorithm() -> Vec<RaftEvent> {
-    let refusals = [
+fn raft_events() -> Vec<RaftEvent> {
+    let rejections = [
         VoteRejection::HasLeader(Some(ReplicaId(3))),
         VoteRejection::HasLeader(None),
         VoteRejection::StaleLog(AT),
@@ -56,9 +56,9 @@ fn of_the_algorithm() -> Vec<RaftEvent> {
         RaftEvent::ClusterLostEntries(AT),
         RaftEvent::LostEntries(OTHER, AT),
     ];
-    all.extend(refusals.map(|why| RaftEvent::VoteRejected(OTHER, why)));
+    all.extend(rejections.map(|reason| RaftEvent::VoteRejected(OTHER, reason)));
     all.extend(step_downs.map(RaftEvent::SteppedDown));
-    all.extend(ignored.map(|why| RaftEvent::Ignored(OTHER, why)));
+    all.extend(ignored.map(|reason| RaftEvent::Ignored(OTHER, reason)));
     all
 }
 
@@ -104,7 +104,7 @@ fn all_events() -> Vec<Event> {
         Event::Repair(Repair::new("secret".into(), SystemTime::UNIX_EPOCH)),
         Event::Synced(TIME),
     ];
-    all.extend(of_the_algorithm().into_iter().map(Event::Raft));
+    all.extend(raft_events().into_iter().map(Event::Raft));
     all.extend(reasons.map(Event::Stopped));
     all
 }

@@ -1,4 +1,4 @@
-//! How a leader answers a join request.
+//! How a leader replies to a join request.
 
 use littleraft_core::Change;
 use littleraft_core::join::JoinRejection::{AddressOf, NotListed, OtherAddress, Token, Witness};
@@ -63,8 +63,11 @@ fn leader_plans_a_change_or_rejects_the_request() {
     }
 }
 
-/// Returns the answer of a new leader to a member that has lost its data.
-fn answer<M: RawStateMachine>(machine: fn() -> M, witness: bool) -> Result<Membership, JoinError> {
+/// Returns the reply of a new leader to a member that has lost its data.
+fn reply_of_leader<M: RawStateMachine>(
+    machine: fn() -> M,
+    witness: bool,
+) -> Result<Membership, JoinError> {
     let mut first = SnapshotMeta {
         membership: membership(3),
         ..SnapshotMeta::default()
@@ -104,11 +107,11 @@ fn answer<M: RawStateMachine>(machine: fn() -> M, witness: bool) -> Result<Membe
 #[test]
 fn witness_leader_admits_nobody() {
     assert_eq!(
-        answer(Journal::default, false),
+        reply_of_leader(Journal::default, false),
         rejected(1, JoinRejection::InProgress)
     );
     assert_eq!(
-        answer(|| WITNESS, true),
+        reply_of_leader(|| WITNESS, true),
         rejected(1, JoinRejection::NoLeader)
     );
 }

@@ -69,8 +69,8 @@ fn empty(id: u64) -> Joiner {
 }
 
 fn idle(id: u64) -> Joiner {
-    joiner(id, Data::Empty, |it| {
-        (it.mode, it.members) = (Mode::Idle, Vec::new())
+    joiner(id, Data::Empty, |settings| {
+        (settings.mode, settings.members) = (Mode::Idle, Vec::new())
     })
 }
 
@@ -150,7 +150,10 @@ impl Network {
             for joiner in self.joiners.values_mut() {
                 drop(poll(joiner, self.now));
             }
-            while let Some((to, message)) = self.joiners.values_mut().find_map(|it| it.outbox.pop())
+            while let Some((to, message)) = self
+                .joiners
+                .values_mut()
+                .find_map(|joiner| joiner.outbox.pop())
             {
                 if let Some(joiner) = self.joiners.get_mut(&to) {
                     joiner.handle(self.now, *message);
@@ -175,9 +178,11 @@ fn founder_waits_for_all_initial_members() {
 
 #[test]
 fn witness_is_never_the_founder() {
-    let mut network = Network::new(
-        [1, 2, 3].map(|id| joiner(id, Data::Empty, |it| it.members[0].witness = true)),
-    );
+    let mut network = Network::new([1, 2, 3].map(|id| {
+        joiner(id, Data::Empty, |settings| {
+            settings.members[0].witness = true
+        })
+    }));
     network.get(1).is_witness = true;
     assert_eq!(network.run(1), missing(2));
     assert!(network.run(2).unwrap().is_witness(ReplicaId(1)));
@@ -186,10 +191,10 @@ fn witness_is_never_the_founder() {
 #[test]
 fn other_settings_block_a_bootstrap() {
     let differences: [fn(&mut Settings); 4] = [
-        |it| it.token.push('2'),
-        |it| it.members = voters(4),
-        |it| it.members[1].witness = true,
-        |it| it.imports = true,
+        |settings| settings.token.push('2'),
+        |settings| settings.members = voters(4),
+        |settings| settings.members[1].witness = true,
+        |settings| settings.imports = true,
     ];
     for difference in differences {
         let mut network = Network::new([empty(1), empty(2), joiner(3, Data::Empty, difference)]);
@@ -310,7 +315,7 @@ fn existing_data_blocks_a_bootstrap() {
 
 #[test]
 fn only_the_founder_imports_its_state() {
-    let importer = |id, data| joiner(id, data, |it| it.imports = true);
+    let importer = |id, data| joiner(id, data, |settings| settings.imports = true);
     let mut network = Network::new([1, 2, 3].map(|id| importer(id, Data::Unreplicated)));
     assert_eq!(network.run(1), rejected(2, JoinRejection::NotReady));
     network.start(importer(2, Data::Empty));
@@ -330,7 +335,7 @@ fn failing_check_blocks_a_bootstrap_but_not_a_restore() {
                 Ok(())
             }
         };
-        joiner(3, data, |it| it.check = Some(Arc::new(check)))
+        joiner(3, data, |settings| settings.check = Some(Arc::new(check)))
     };
     let mut restore = Network::new([restored(1, 7), empty(2), checked(restored(3, 7).data)]);
     assert!(restore.run(1).is_ok());
@@ -347,7 +352,7 @@ fn failing_check_blocks_a_bootstrap_but_not_a_restore() {
 /// The peer may have entered a cluster since it sent the reply.
 #[test]
 fn reply_to_an_earlier_process_is_ignored() {
-    let pair = |id| joiner(id, Data::Empty, |it| it.members = voters(2));
+    let pair = |id| joiner(id, Data::Empty, |settings| settings.members = voters(2));
     let mut first = pair(1);
     let mut peer = pair(2);
     assert_eq!(poll(&mut first, 0), missing(2));
@@ -384,9 +389,9 @@ fn idle_replicas_adopt_a_list_that_names_them() {
 #[test]
 fn idle_replica_ignores_a_list_with_other_settings() {
     let differences: [fn(&mut Joiner); 3] = [
-        |it| it.id.replica = ReplicaId(7),
-        |it| it.is_witness = true,
-        |it| it.bootstrap.token_hash = Some(7),
+        |joiner| joiner.id.replica = ReplicaId(7),
+        |joiner| joiner.is_witness = true,
+        |joiner| joiner.bootstrap.token_hash = Some(7),
     ];
     for difference in differences {
         let mut network = Network::new([idle(1), empty(2), empty(3)]);

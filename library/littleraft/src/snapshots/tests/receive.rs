@@ -116,14 +116,14 @@ fn probe(chunk: &InstallSnapshot) -> InstallSnapshot {
 fn received_snapshot_is_intact_or_absent() {
     let mut receiver = Receiver::new();
     let intact = intact_stream("a state");
-    for place in 0..intact.len() {
+    for offset in 0..intact.len() {
         let mut bad = intact.clone();
-        bad[place] ^= 1;
-        let content = Content::Streamed(place as u64);
+        bad[offset] ^= 1;
+        let content = Content::Streamed(offset as u64);
         receiver.take(LEADER, chunk(content, &bad, 0..9));
         let outcome = receiver.take(LEADER, chunk(content, &bad, 9..bad.len()));
-        assert_eq!(outcome, SnapshotOutcome::Rejected, "byte {place}");
-        assert_eq!(receiver.received(), None, "byte {place}");
+        assert_eq!(outcome, SnapshotOutcome::Rejected, "byte {offset}");
+        assert_eq!(receiver.received(), None, "byte {offset}");
     }
     let content = stored(&intact);
     receiver.take(LEADER, chunk(content, &intact, 0..9));

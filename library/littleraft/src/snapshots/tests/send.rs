@@ -37,7 +37,7 @@ impl Leader {
         cluster
             .propose(node, "at least six chunks of data")
             .unwrap();
-        cluster.leave_behind(follower);
+        cluster.restart_after_compaction(follower);
         let mut leader = Self {
             cluster,
             node,
@@ -358,7 +358,7 @@ fn log_is_retained_until_a_snapshot_stalls_for_a_minute() {
 #[test]
 fn snapshot_is_released_even_if_the_last_reply_is_lost() {
     let (mut cluster, leader, follower) = Cluster::start();
-    cluster.leave_behind(follower);
+    cluster.restart_after_compaction(follower);
     cluster.drop_messages(|message| matches!(&message.body, Body::InstallSnapshotReply(reply) if reply.outcome == Received));
     assert_eq!(cluster.read(follower).unwrap().snapshots_restored, 1);
     cluster.pass(SECOND);
