@@ -41,7 +41,7 @@ async fn scenario() {
     history.push(recorder.call(cut_off, Call::Get).await);
     let rest: Vec<usize> = (0..COUNT).filter(|place| *place != cut_off).collect();
     let cluster = &recorder.cluster;
-    cluster.change_links(&rest, &[cut_off], |link| link.passage = LinkState::Content);
+    cluster.change_links(&rest, &[cut_off], |link| link.passage = LinkState::Held);
     history.push(recorder.call(other, Call::Put { value: 2 }).await);
     history.push(recorder.call(other, Call::Get).await);
     check(history.clone()).expect("history should be linearizable so far");
