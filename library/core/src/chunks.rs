@@ -71,10 +71,10 @@ impl Chunks {
         self.close();
         while let Some(chunk) = self.chunks.back().filter(|chunk| chunk.end() >= index) {
             let count = index.saturating_sub(chunk.begin) as usize;
-            let kept = chunk.entries[..count].into();
+            let retained = chunk.entries[..count].into();
             self.bytes -= chunk.bytes;
             self.chunks.pop_back();
-            self.push_chunk(kept);
+            self.push_chunk(retained);
         }
     }
 

@@ -74,8 +74,8 @@ impl Config {
         }
     }
 
-    /// Returns the random start of this process's request numbers, which leaves room to count up.
-    pub fn first_number(&self) -> u64 {
+    /// Returns the random start of this process's RPC ids, which leaves room to count up.
+    pub fn first_rpc_id(&self) -> u64 {
         self.process % (1 << 63)
     }
 }

@@ -6,11 +6,11 @@ use crate::SnapshotMeta;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Disk {
-    /// The number of the most recent write.
+    /// The id of the most recent write.
     last_write: u64,
-    /// All writes up to this number are durable.
+    /// All writes up to this id are durable.
     synced: u64,
-    /// The number of the write that persists the current term, vote and installed snapshot. This
+    /// The id of the write that persists the current term, vote and installed snapshot. This
     /// write may not have begun yet.
     hard_state_write: u64,
     /// New snapshot metadata to include in the next write.
@@ -34,7 +34,7 @@ impl Disk {
         self.hard_state_write > self.last_write || self.base.is_some()
     }
 
-    /// Returns the number of a new write, and the snapshot metadata that it must include.
+    /// Returns the id of a new write, and the snapshot metadata that it must include.
     pub(crate) fn begin_write(&mut self, now: u64) -> (u64, Option<Box<SnapshotMeta>>) {
         self.last_write += 1;
         self.busy_since.get_or_insert(now);

@@ -49,13 +49,13 @@ pub enum Input {
     Read(u64),
     /// Sends a query to the leader's state machine, if a leader is known. The first field is the
     /// query number, which must be unique across restarts of this replica. The response appears in
-    /// [`Outputs::answers`](crate::Outputs::answers) under the same number. The query or its
-    /// response may be lost.
+    /// [`Outputs::query_responses`](crate::Outputs::query_responses) under the same number. The
+    /// query or its response may be lost.
     Query(u64, Bytes),
     /// The response to a query from [`Outputs::queries`](crate::Outputs::queries), or `None` if the
     /// query failed.
-    Answer(LeaderQuery, Option<Bytes>),
-    /// The [`Write`](crate::Write) with this number and all writes before it are durable.
+    QueryResponse(LeaderQuery, Option<Bytes>),
+    /// The [`Write`](crate::Write) with this id and all writes before it are durable.
     Synced(u64),
     /// The state machine has applied all entries up to this index.
     Applied(u64),

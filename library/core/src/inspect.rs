@@ -39,28 +39,28 @@ pub struct Follower {
 impl Raft {
     /// Returns whether a message is meant for another cluster, replica or data directory.
     pub fn is_misdirected(&self, message: &Message) -> bool {
-        let Config { cluster, id, .. } = self.common.config;
+        let Config { cluster, id, .. } = self.server.config;
         (message.cluster, message.to) != (cluster, id) || message.from == id
     }
 
     /// Returns the configuration, with the current timeouts.
     pub fn config(&self) -> &Config {
-        &self.common.config
+        &self.server.config
     }
 
     /// Wraps `body` in this replica's envelope, for a message that the caller sends by itself.
     pub fn message(&self, to: MemberId, body: Body) -> Box<Message> {
-        self.common.message(to, body)
+        self.server.message(to, body)
     }
 
     /// Returns the effective election timeout, which is at least the configured one.
     pub fn election_timeout(&self) -> Duration {
-        Duration::from_nanos(self.common.election_timeout())
+        Duration::from_nanos(self.server.election_timeout())
     }
 
     /// Returns whether this replica is a voter with a running state machine and free disk space.
     pub fn is_eligible_to_lead(&self) -> bool {
-        self.common.is_eligible_to_lead()
+        self.server.is_eligible_to_lead()
     }
 
     /// Returns the server state.
@@ -77,22 +77,22 @@ impl Raft {
 
     /// Returns the current term.
     pub fn term(&self) -> u64 {
-        self.common.current_term
+        self.server.current_term
     }
 
     /// Returns the leader of the current term, if it is known.
     pub fn leader(&self) -> Option<MemberId> {
-        self.common.leader
+        self.server.leader
     }
 
     /// Returns the membership in effect, which is the latest one in the log.
     pub fn membership(&self) -> &Membership {
-        self.common.membership()
+        self.server.membership()
     }
 
     /// Returns the committed membership, and a position that a new member must not vote below.
     pub fn committed_membership(&self) -> SnapshotMeta {
-        let mut committed = self.common.log.base_at(self.common.commit_index);
+        let mut committed = self.server.log.base_at(self.server.commit_index);
         // This replica may itself still lack the entries that were committed when it joined.
         committed.position = committed.position.max(self.lost_data.lost_up_to());
         committed
@@ -101,35 +101,35 @@ impl Raft {
     /// Returns whether the log lacks entries that were committed when this replica joined, or that
     /// it has acknowledged.
     pub fn lacks_entries(&self) -> bool {
-        self.lost_data.lost_up_to() > self.common.log.last()
+        self.lost_data.lost_up_to() > self.server.log.last()
     }
 
     /// Returns whether this replica has a leader, and all entries that it knows to be committed.
     pub fn is_caught_up(&self) -> bool {
-        let common = &self.common;
-        common.leader.is_some()
+        let server = &self.server;
+        server.leader.is_some()
             && !self.lacks_entries()
-            && common.commit_index >= self.follower.leader_commit()
+            && server.commit_index >= self.follower.leader_commit()
     }
 
     /// Returns the current membership if it is committed and no change is in progress.
     pub fn settled_membership(&self) -> Option<&Membership> {
-        let is_committed = self.common.log.membership_index() <= self.common.commit_index;
-        let newest = self.common.membership();
+        let is_committed = self.server.log.membership_index() <= self.server.commit_index;
+        let newest = self.server.membership();
         (is_committed && !newest.is_joint()).then_some(newest)
     }
 
     /// Returns whether this data directory is a voter in both the committed and the latest
     /// membership, and neither of them changes its role.
     pub fn is_committed_voter(&self) -> bool {
-        let common = &self.common;
+        let server = &self.server;
         let votes = |membership: &Membership| {
             membership.members.iter().any(|own| {
                 [own.role, own.next_role] == [Some(Role::Voter); 2]
-                    && [own.member_id(), own.next_member_id()] == [common.config.id; 2]
+                    && [own.member_id(), own.next_member_id()] == [server.config.id; 2]
             })
         };
-        votes(common.log.membership_at(common.commit_index)) && votes(common.membership())
+        votes(server.log.membership_at(server.commit_index)) && votes(server.membership())
     }
 
     /// Returns the time of the last contact with the cluster, on the monotonic clock.
@@ -139,7 +139,7 @@ impl Raft {
     /// updates the value at each heartbeat. If there has been no contact yet, the result is the
     /// time at which the replica started or was elected.
     pub fn last_contact(&self) -> u64 {
-        self.common.last_contact
+        self.server.last_contact
     }
 
     /// Returns the followers that have responded within the last election timeout. The result is
@@ -150,48 +150,48 @@ impl Raft {
             _ => None,
         };
         let all = leader.into_iter().flat_map(|leader| &leader.peers);
-        let in_contact = all.filter(|(_, peer)| peer.link.is_in_contact(&self.common));
+        let in_contact = all.filter(|(_, peer)| peer.link.is_in_contact(&self.server));
         in_contact.map(|(&id, peer)| Follower {
             id,
             process: peer.acknowledged.process(),
             match_index: peer.match_index,
             progress_at: peer.link.progress_at(),
-            needs_snapshot: peer.pipeline.needs_snapshot(&self.common),
+            needs_snapshot: peer.pipeline.needs_snapshot(&self.server),
             snapshot_bytes: peer.pipeline.snapshot_bytes(),
-            is_stalled: peer.match_index < self.last().index && peer.link.is_stalled(&self.common),
+            is_stalled: peer.match_index < self.last().index && peer.link.is_stalled(&self.server),
             transfer_until: peer.link.transfer_until(),
-            election_timeout: Duration::from_nanos(peer.link.timeout(&self.common)),
+            election_timeout: Duration::from_nanos(peer.link.timeout(&self.server)),
         })
     }
 
     /// Returns the commit index.
-    pub fn committed(&self) -> u64 {
-        self.common.commit_index
+    pub fn commit_index(&self) -> u64 {
+        self.server.commit_index
     }
 
     /// Returns the index of the last entry applied to the state machine.
-    pub fn applied(&self) -> u64 {
-        self.common.last_applied
+    pub fn last_applied(&self) -> u64 {
+        self.server.last_applied
     }
 
     /// Returns the index of the last entry that is durable on this replica.
-    pub fn durable(&self) -> u64 {
-        self.common.log.durable()
+    pub fn durable_index(&self) -> u64 {
+        self.server.log.durable_index()
     }
 
     /// Returns the position of the last log entry.
     pub fn last(&self) -> LogId {
-        self.common.log.last()
+        self.server.log.last()
     }
 
     /// Returns the position of the last entry included in the snapshot. The log starts after it.
     pub fn base(&self) -> LogId {
-        self.common.log.base()
+        self.server.log.base()
     }
 
     /// Returns the term of the entry at `index`, if the log contains it.
     pub fn term_at(&self, index: u64) -> Option<u64> {
-        self.common.log.term_at(index)
+        self.server.log.term_at(index)
     }
 
     /// Hashes the replica's entire state except the random number generator and the measured
@@ -204,22 +204,25 @@ impl Raft {
     }
 
     fn normalize(&mut self) {
-        let common = &mut self.common;
-        let now = mem::take(&mut common.now).monotonic;
-        (common.random, common.out) = (Random(0), Outputs::default());
-        let timers = [&mut common.election_timer.0, &mut common.heartbeat_timer.0];
+        let server = &mut self.server;
+        let now = mem::take(&mut server.now).monotonic;
+        (server.random, server.out) = (Random(0), Outputs::default());
+        let timers = [&mut server.election_timer.0, &mut server.heartbeat_timer.0];
         let deadlines = timers.into_iter().flatten();
-        for time in deadlines.chain([&mut common.last_contact]) {
+        for time in deadlines.chain([&mut server.last_contact]) {
             *time = time.wrapping_sub(now);
         }
-        common.disk.normalize(now);
-        common.reads.normalize();
-        common.timeouts.normalize(now);
+        server.disk.normalize(now);
+        server.reads.normalize();
+        server.timeouts.normalize(now);
         self.promise.normalize(now);
         self.timing.normalize(now);
         self.failed_terms = FailedTerms::default();
         if let ServerState::Candidate(candidate) = &mut self.state {
-            (candidate.request.sent, candidate.request.estimate) = (0, 0);
+            (
+                candidate.request.sent_at,
+                candidate.request.timeout_estimate,
+            ) = (0, 0);
         }
         if let ServerState::Leader(leader) = &mut self.state {
             leader.late_entries = LateEntries::default();
@@ -242,12 +245,12 @@ impl Raft {
     ///
     /// Panics if an invariant is violated.
     pub fn check_invariants(&self) {
-        let common = &self.common;
-        let base = common.log.base().index;
-        let last = common.log.last().index;
-        let committed = common.commit_index;
-        let durable = common.log.durable();
-        let applied = common.last_applied;
+        let server = &self.server;
+        let base = server.log.base().index;
+        let last = server.log.last().index;
+        let committed = server.commit_index;
+        let durable = server.log.durable_index();
+        let applied = server.last_applied;
         assert!(base <= committed, "base {base} > committed {committed}");
         assert!(committed <= last, "committed {committed} > last {last}");
         assert!(base <= durable, "base {base} > durable {durable}");
@@ -257,7 +260,7 @@ impl Raft {
             "applied {applied} > committed {committed}"
         );
         if let ServerState::Leader(leader) = &self.state {
-            assert_eq!(common.leader, Some(common.config.id));
+            assert_eq!(server.leader, Some(server.config.id));
             for (id, peer) in &leader.peers {
                 let matched = peer.match_index;
                 let next = peer.next_index;

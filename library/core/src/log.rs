@@ -34,7 +34,7 @@ pub(crate) struct Log {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct PendingWrite {
-    number: u64,
+    id: u64,
     /// The last index that the write makes durable.
     last: u64,
 }
@@ -46,7 +46,7 @@ pub fn term_at(base: LogId, terms: &[LogId], last: u64, index: u64) -> Option<u6
     let started = terms.partition_point(|first| first.index <= index);
     let term = started
         .checked_sub(1)
-        .map_or(base.term, |at| terms[at].term);
+        .map_or(base.term, |offset| terms[offset].term);
     (base.index..=last).contains(&index).then_some(term)
 }
 
@@ -90,7 +90,7 @@ impl Log {
         LogId::new(self.last, self.terms[self.terms.len() - 1].term)
     }
 
-    pub(crate) fn durable(&self) -> u64 {
+    pub(crate) fn durable_index(&self) -> u64 {
         self.durable
     }
 
@@ -115,7 +115,7 @@ impl Log {
     /// entries may have been overwritten in the log while they were being read from storage.
     pub(crate) fn has_all(&self, entries: &[Entry]) -> bool {
         let mut positions = entries.iter().map(|entry| entry.position);
-        positions.all(|at| at.index > self.base().index && self.contains(at))
+        positions.all(|position| position.index > self.base().index && self.contains(position))
     }
 
     /// Returns the last position at or below `limit.index` whose term is at most `limit.term`, or
@@ -150,7 +150,7 @@ impl Log {
 
     /// Returns the membership in effect at `index`.
     pub(crate) fn membership_at(&self, index: u64) -> &Membership {
-        let newest = self.memberships.iter().rfind(|(at, _)| *at <= index);
+        let newest = self.memberships.iter().rfind(|(start, _)| *start <= index);
         &newest.unwrap_or(&self.memberships[0]).1
     }
 
@@ -214,7 +214,7 @@ impl Log {
         );
         self.cache.truncate(index);
         self.terms.retain(|first| first.index < index);
-        self.memberships.retain(|(at, _)| *at < index);
+        self.memberships.retain(|(start, _)| *start < index);
         self.set_last(index - 1);
     }
 
@@ -238,14 +238,16 @@ impl Log {
             index >= self.base().index,
             "the snapshot index must not decrease"
         );
-        let keeps_rest = self.contains(base.position);
-        self.terms.retain(|first| keeps_rest && first.index > index);
+        let retains_suffix = self.contains(base.position);
+        self.terms
+            .retain(|first| retains_suffix && first.index > index);
         self.terms.insert(0, base.position);
         self.terms_before = base.terms.clone();
-        self.memberships.retain(|(at, _)| keeps_rest && *at > index);
+        self.memberships
+            .retain(|(start, _)| retains_suffix && *start > index);
         self.memberships.insert(0, (index, base.membership.clone()));
         self.cache.shrink(0, index);
-        if !keeps_rest {
+        if !retains_suffix {
             self.cache = Chunks::default();
             self.set_last(index);
         }
@@ -258,20 +260,20 @@ impl Log {
         self.unwritten <= self.last
     }
 
-    /// Assigns all unwritten entries to the write `number` and returns them.
-    pub(crate) fn take_unwritten(&mut self, number: u64) -> Arc<[Entry]> {
+    /// Assigns all unwritten entries to the write `id` and returns them.
+    pub(crate) fn take_unwritten(&mut self, id: u64) -> Arc<[Entry]> {
         let entries = self.cached(self.unwritten, usize::MAX);
         self.unwritten = self.last + 1;
         self.writing.push_back(PendingWrite {
-            number,
+            id,
             last: self.last,
         });
         entries.expect("entries that are not durable should be cached")
     }
 
-    /// Records that all writes up to `number` are durable.
-    pub(crate) fn synced(&mut self, number: u64) {
-        let count = self.writing.partition_point(|write| write.number <= number);
+    /// Records that all writes up to `id` are durable.
+    pub(crate) fn synced(&mut self, id: u64) {
+        let count = self.writing.partition_point(|write| write.id <= id);
         for write in self.writing.drain(..count) {
             self.durable = self.durable.max(write.last);
         }
@@ -279,8 +281,8 @@ impl Log {
 
     /// Evicts the oldest entries until the cache fits into `max_bytes`. Only entries that are both
     /// durable and committed are evicted.
-    pub(crate) fn shrink_cache(&mut self, max_bytes: usize, committed: u64) {
-        self.cache.shrink(max_bytes, committed.min(self.durable));
+    pub(crate) fn shrink_cache(&mut self, max_bytes: usize, commit_index: u64) {
+        self.cache.shrink(max_bytes, commit_index.min(self.durable));
     }
 
     /// Returns the index of the oldest cached entry, or the last index plus one if the cache is

@@ -93,15 +93,15 @@ pub enum Body {
     /// reply.
     #[n(9)]
     ForwardRejected(#[n(0)] u64, #[n(1)] Rejection),
-    /// A follower's request for a read index (thesis §6.4). The number is unique per follower.
+    /// A follower's request for a read index for one round of its reads (thesis §6.4).
     #[n(10)]
     ReadIndex(#[n(0)] u64),
     /// The reply to [`Body::ReadIndex`].
     #[n(11)]
     ReadIndexReply {
-        /// The number of the request.
+        /// The round in the request.
         #[n(0)]
-        number: u64,
+        round: u64,
         /// The index that the state machine must apply before serving the read.
         #[n(1)]
         index: u64,
@@ -111,7 +111,7 @@ pub enum Body {
     Query(#[n(0)] u64, #[cbor(n(1), with = "codec::payload")] Bytes),
     /// The reply to the [`Body::Query`] with this number, or `None` if the query failed.
     #[n(13)]
-    Answer(
+    QueryReply(
         #[n(0)] u64,
         #[cbor(n(1), with = "codec::optional_payload")] Option<Bytes>,
     ),
@@ -195,21 +195,21 @@ impl Ping {
 /// The candidate's term is in the envelope. A pre-vote refers to the following term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct RequestVote {
-    /// Identifies the election. Unique per candidate.
+    /// Identifies the request. All voters receive the same id.
     #[n(0)]
-    pub number: u64,
+    pub rpc_id: u64,
     /// The time at which the request was made, on the candidate's monotonic clock.
     #[n(1)]
-    pub sent: u64,
+    pub sent_at: u64,
     /// The election timeout that the candidate's round trips require, in nanoseconds.
     #[n(2)]
-    pub estimate: u64,
+    pub timeout_estimate: u64,
     /// The kind of vote.
     #[n(3)]
     pub kind: VoteKind,
-    /// The candidate's last log entry.
+    /// The position of the candidate's last entry (`lastLogIndex` and `lastLogTerm`).
     #[n(4)]
-    pub last: LogId,
+    pub last_log: LogId,
 }
 
 /// The kind of vote that a candidate requests.
@@ -232,39 +232,39 @@ pub enum VoteKind {
 /// The reply to [`RequestVote`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct RequestVoteReply {
-    /// The number of the request.
+    /// The id of the request.
     #[n(0)]
-    pub number: u64,
+    pub rpc_id: u64,
     /// The time at which the request was made.
     #[n(1)]
-    pub sent: u64,
+    pub sent_at: u64,
     /// The kind of vote that was requested.
     #[n(2)]
     pub kind: VoteKind,
-    /// Whether the vote is granted.
+    /// Whether the candidate has received the vote (`voteGranted`).
     #[n(3)]
-    pub granted: bool,
+    pub vote_granted: bool,
 }
 
-/// Identifies a request from the leader, and is echoed in the reply. Stamps are ordered by when
-/// their requests were sent.
+/// The fields that all requests from the leader have, and that a reply repeats. Headers are ordered
+/// by when their requests were sent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
-pub struct Stamp {
-    /// The request number, which increases with each request from the sender.
+pub struct RequestHeader {
+    /// The id of the request, which increases with each request from the sender.
     #[n(0)]
-    pub number: u64,
+    pub rpc_id: u64,
     /// The time at which the request was sent, on the leader's monotonic clock.
     #[n(1)]
-    pub sent: u64,
+    pub sent_at: u64,
     /// The latest round of read confirmation at the time of the request.
     #[n(2)]
-    pub round: u64,
+    pub read_round: u64,
     /// The election timeout that the round trips to the recipient require, in nanoseconds.
     #[n(3)]
-    pub estimate: u64,
-    /// The part of `estimate` that large messages on a thin link would explain.
+    pub timeout_estimate: u64,
+    /// The part of `timeout_estimate` that large messages on a slow link would explain.
     #[n(4)]
-    pub allowance: u64,
+    pub transfer_allowance: u64,
 }
 
 /// The AppendEntries RPC (Raft Figure 2).
@@ -273,18 +273,18 @@ pub struct Stamp {
 pub struct AppendEntries {
     /// Identifies the request.
     #[n(0)]
-    pub stamp: Stamp,
+    pub header: RequestHeader,
     /// The entry immediately preceding `entries` (`prevLogIndex` and `prevLogTerm`).
     #[n(1)]
-    pub prev: LogId,
-    /// The leader's commit index.
+    pub prev_log: LogId,
+    /// The leader's commit index (`leaderCommit`).
     #[n(2)]
-    pub committed: u64,
+    pub leader_commit: u64,
     /// The index up to which a witness can discard its entries, because they are stored on full
     /// replicas. Zero if the recipient is not a witness.
     #[n(3)]
     pub compact_to: u64,
-    /// Consecutive entries. If empty, `prev` is the last entry sent so far.
+    /// Consecutive entries. If empty, `prev_log` is the last entry sent so far.
     #[cbor(n(4), with = "codec::shared_list")]
     pub entries: Arc<[Entry]>,
     /// The timestamp that the leader would have assigned to a new entry at the time it sent this
@@ -303,18 +303,18 @@ pub struct AppendEntries {
 pub struct Heartbeat {
     /// Identifies the request.
     #[n(0)]
-    pub stamp: Stamp,
-    /// The leader's commit index.
+    pub header: RequestHeader,
+    /// The leader's commit index (`leaderCommit`).
     #[n(1)]
-    pub committed: u64,
+    pub leader_commit: u64,
 }
 
 /// The reply to [`AppendEntries`] and [`Heartbeat`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct AppendEntriesReply {
-    /// The stamp of the most recent request that this reply covers.
+    /// The header of the most recent request that this reply covers.
     #[n(0)]
-    pub stamp: Stamp,
+    pub request: RequestHeader,
     /// How long the follower promises not to vote for another candidate, in nanoseconds from now.
     /// Zero if leases are disabled.
     #[n(1)]
@@ -337,14 +337,14 @@ pub enum AppendOutcome {
     /// The follower's log matches the leader's and is durable up to this index.
     #[n(0)]
     Matched(#[n(0)] u64),
-    /// The consistency check failed: the follower's log does not contain `prev`.
+    /// The consistency check failed: the follower's log does not contain `prev_log`.
     #[n(1)]
     Rejected {
-        /// The index of the missing `prev`.
+        /// The index of the missing `prev_log`.
         #[n(0)]
-        prev: u64,
-        /// The follower's last entry whose index and term are both no higher than those of `prev`.
-        /// The two logs cannot match beyond this entry.
+        prev_log_index: u64,
+        /// The follower's last entry whose index and term are both no higher than those of
+        /// `prev_log`. The two logs cannot match beyond this entry.
         #[n(1)]
         hint: LogId,
     },
@@ -359,10 +359,10 @@ pub enum AppendOutcome {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 #[cbor(context_bound = "AsRef<Bytes>")]
 pub struct InstallSnapshot {
-    /// Identifies the request. The number is unique per sender, with one exception: a probe that
-    /// checks whether a chunk was delivered reuses that chunk's number.
+    /// Identifies the request. The id is unique per sender, with one exception: a probe that checks
+    /// whether a chunk was delivered reuses that chunk's id.
     #[n(0)]
-    pub number: u64,
+    pub rpc_id: u64,
     /// The snapshot's metadata.
     #[n(1)]
     pub base: SnapshotMeta,
@@ -407,9 +407,9 @@ pub enum Content {
 /// The reply to [`InstallSnapshot`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]
 pub struct InstallSnapshotReply {
-    /// The number of the request.
+    /// The id of the request.
     #[n(0)]
-    pub number: u64,
+    pub rpc_id: u64,
     /// The result for the chunk.
     #[n(1)]
     pub outcome: SnapshotOutcome,
@@ -478,14 +478,18 @@ impl Message {
         let body = match &self.body {
             Body::AppendEntries(append) => append.entries.iter().map(Entry::bytes).sum(),
             Body::Forward(forward) => forward.proposal.payload.len(),
-            Body::Query(_, text) | Body::Answer(_, Some(text)) => text.len(),
+            Body::Query(_, payload) | Body::QueryReply(_, Some(payload)) => payload.len(),
             Body::InstallSnapshot(chunk) => chunk.data.len() + chunk.base.bytes(),
             Body::BeginLogAfter(base) => base.bytes(),
             Body::Join(request) => request.bytes(),
             Body::JoinReply(reply) => reply.bytes(),
             Body::Ping(ping) => ping.bytes(),
             Body::Pong(ping, found) => {
-                ping.bytes() + found.iter().map(|(_, at)| 25 + at.len()).sum::<usize>()
+                ping.bytes()
+                    + found
+                        .iter()
+                        .map(|(_, address)| 25 + address.len())
+                        .sum::<usize>()
             }
             _ => 0,
         };

@@ -1,4 +1,4 @@
-//! Request numbers, and the messages that are held back until a write is durable.
+//! The messages that must not be sent until a write is durable.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -6,33 +6,16 @@ use core::mem::discriminant;
 
 use crate::Message;
 
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Outbox {
-    /// The messages that are held back, each with its write number. Invariant: ordered by number.
+    /// Each message, with the id of the write that it waits for. Invariant: ordered by that id.
     waiting: Vec<(u64, Box<Message>)>,
-    /// The most recent request number. It starts at a random value, so that replies to an earlier
-    /// process do not match.
-    last_number: u64,
 }
 
 impl Outbox {
-    pub(crate) fn new(last_number: u64) -> Self {
-        Self {
-            waiting: Vec::new(),
-            last_number,
-        }
-    }
-
-    /// Returns a new request number. Replies echo it, so that they can be matched to their
-    /// requests.
-    pub(crate) fn next_number(&mut self) -> u64 {
-        self.last_number += 1;
-        self.last_number
-    }
-
-    /// Holds a message back until `write` is durable. Only the latest message of each kind is kept
-    /// per peer, so that the queue stays bounded while the disk is stalled.
-    pub(crate) fn hold(&mut self, write: u64, message: Box<Message>) {
+    /// Defers a message until `write` is durable. Only the latest message of each kind is kept per
+    /// peer, so that the queue stays bounded while the disk is stalled.
+    pub(crate) fn defer(&mut self, write: u64, message: Box<Message>) {
         let kind = |message: &Message| (message.to, discriminant(&message.body));
         let waiting = &mut self.waiting;
         waiting.retain(|(_, older)| kind(older) != kind(&message));

@@ -25,7 +25,7 @@ pub struct Outputs {
     /// holds back any message that depends on a write until it receives
     /// [`Input::Synced`](crate::Input::Synced) for that write.
     pub messages: Vec<Box<Message>>,
-    /// Data to persist, in the order of the write numbers. Report completion with
+    /// Data to persist, in the order of the write ids. Report completion with
     /// [`Input::Synced`](crate::Input::Synced).
     pub write: Option<Write>,
     /// A reply to send to the leader only after `write` is durable. Like any message, it may be
@@ -44,10 +44,11 @@ pub struct Outputs {
     /// up to the read index.
     pub reads: Vec<(u64, Result<u64, Rejection>)>,
     /// Queries for the leader's state machine, ordered by the index that must be applied before
-    /// each query is answered. Respond to each query with [`Input::Answer`](crate::Input::Answer).
+    /// each query is answered. Respond to each query with
+    /// [`Input::QueryResponse`](crate::Input::QueryResponse).
     pub queries: Vec<LeaderQuery>,
     /// Responses from the leader's state machine, by query number. A failed query has `None`.
-    pub answers: Vec<(u64, Option<Bytes>)>,
+    pub query_responses: Vec<(u64, Option<Bytes>)>,
     /// Requests to read entries from storage for lagging followers. Respond to each request with
     /// [`Input::Fetched`](crate::Input::Fetched).
     pub fetch: Vec<Fetch>,
@@ -64,8 +65,8 @@ pub struct Outputs {
 /// Data to persist atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Write {
-    /// The write number, which increases by one with each write.
-    pub number: u64,
+    /// The id of the write, which increases by one with each write.
+    pub id: u64,
     /// The new hard state.
     pub hard_state: HardState,
     /// New snapshot metadata. If the log contains the snapshot's last entry, the entries after it

@@ -9,7 +9,7 @@ use crate::extensions::timeouts::{self, TimingSource};
 use crate::extensions::witness;
 use crate::figure2::follower::FollowerState;
 use crate::figure2::leader::Leader;
-use crate::figure2::server::{Common, ServerState};
+use crate::figure2::server::{Server, ServerState};
 use crate::message::Body;
 use crate::thesis::catch_up;
 use crate::thesis::reads::Reader;
@@ -30,21 +30,21 @@ use crate::{
 ///
 /// let identity = Identity { cluster: 9, replica: ReplicaId(1), directory_id: 5 };
 /// let member = Member { directory_id: Some(5), ..Member::voter(1, "localhost:7001") };
-/// let base = SnapshotMeta { membership: Membership::initial([member]), ..SnapshotMeta::default() };
-/// let restored = Restored { base, ..Restored::default() };
-/// let mut raft = Raft::new(Config::new(&identity, 7), restored, Now::default()).unwrap();
+/// let base = SnapshotMeta { membership: Membership::initial([member]), ..SnapshotMeta::default()
+/// }; let restored = Restored { base, ..Restored::default() }; let mut raft =
+/// Raft::new(Config::new(&identity, 7), restored, Now::default()).unwrap();
 ///
 /// // The only member of a cluster elects itself as soon as its vote is durable.
 /// let now = Now { monotonic: raft.deadline().unwrap(), wall: 0 };
 /// raft.step(now, Input::Wake);
 /// let write = raft.outputs(now).write.expect("its vote");
-/// raft.step(now, Input::Synced(write.number));
+/// raft.step(now, Input::Synced(write.id));
 /// assert_eq!(raft.state(), State::Leader);
 /// ```
 #[derive(Clone, Debug, Hash)]
 pub struct Raft {
     // Figure 2.
-    pub(crate) common: Common,
+    pub(crate) server: Server,
     pub(crate) state: ServerState,
     /// It outlives the follower state, because a pre-vote does not change the term.
     pub(crate) follower: FollowerState,
@@ -69,62 +69,62 @@ impl Raft {
     pub fn new(config: Config, restored: Restored, now: Now) -> Result<Self, ConfigError> {
         config.timing.check_consistency()?;
         let lost_data = LostData::new(&restored.hard_state);
-        let mut common = Common::new(config, restored, now);
-        let mut timing = TimingSource::new(common.config.timing);
-        timing.follow_membership(&mut common);
-        if common.membership().voting_ids().eq([common.config.id]) {
+        let mut server = Server::new(config, restored, now);
+        let mut timing = TimingSource::new(server.config.timing);
+        timing.follow_membership(&mut server);
+        if server.membership().voting_ids().eq([server.config.id]) {
             // A sole voter does not need to wait for a leader.
-            common.election_timer.start(now.monotonic);
+            server.election_timer.start(now.monotonic);
         } else {
-            common.reset_election_timer();
+            server.reset_election_timer();
         }
-        lost_data.report_divergence(&mut common);
+        lost_data.report_divergence(&mut server);
         Ok(Self {
             state: ServerState::Follower,
             follower: FollowerState::default(),
             is_removed: false,
-            promise: Promise::at_startup(&common),
+            promise: Promise::at_startup(&server),
             lost_data,
             timing,
             failed_terms: FailedTerms::default(),
             reported: None,
-            common,
+            server,
         })
     }
 
     /// Processes one input.
     pub fn step(&mut self, now: Now, input: Input) {
         self.observe_time(now);
-        let common = &mut self.common;
+        let server = &mut self.server;
         match input {
             // Figure 2.
             Input::Wake => self.wake(),
             Input::Message(message) => self.receive(*message),
             Input::Propose { number, proposal } => self.propose(number, proposal),
             Input::Synced(write) => self.handle_synced(write),
-            Input::Applied(index) => common.handle_applied(index),
+            Input::Applied(index) => server.handle_applied(index),
             // Thesis.
             Input::Read(ticket) => self.read(ticket),
             Input::Query(number, query) => self.query_leader(number, query),
-            Input::Answer(query, answer) => self.answer(&query, answer),
-            Input::Compact(index) => snapshot::compact(common, index),
+            Input::QueryResponse(query, response) => self.respond_to_query(&query, response),
+            Input::Compact(index) => snapshot::compact(server, index),
             Input::SnapshotStored(base) => self.handle_snapshot_stored(base),
             Input::Fetched(to, entries) => {
-                self.if_leader(|leader, common| leader.handle_fetched(common, to, entries.into()));
+                self.if_leader(|leader, server| leader.handle_fetched(server, to, entries.into()));
             }
             Input::Unreachable(peer) => {
-                self.if_leader(|leader, common| leader.handle_unreachable(common, peer));
+                self.if_leader(|leader, server| leader.handle_unreachable(server, peer));
             }
             Input::TransferLeadership(to) => self.request_transfer(to),
             // Extensions.
-            Input::SetTiming(timing) => self.timing.set_own(common, timing),
-            Input::PeerRoundTrip(round_trip) => common.timeouts.set_peer_round_trip(round_trip),
+            Input::SetTiming(timing) => self.timing.set_own(server, timing),
+            Input::PeerRoundTrip(round_trip) => server.timeouts.set_peer_round_trip(round_trip),
             Input::Crashed(peer) => self.handle_crash(peer),
-            Input::HasDiskSpace(has_space) => common.health.set_disk_full(!has_space),
-            Input::ApplyPaused(is_paused) => common.health.set_apply_paused(is_paused),
-            Input::Slow(is_slow) => common.health.set_slow(is_slow),
-            Input::TransferToFaster(to) => self.if_leader(|leader, common| {
-                leader.transfer_leadership(common, Some(to), TransferReason::Slow);
+            Input::HasDiskSpace(has_space) => server.health.set_disk_full(!has_space),
+            Input::ApplyPaused(is_paused) => server.health.set_apply_paused(is_paused),
+            Input::Slow(is_slow) => server.health.set_slow(is_slow),
+            Input::TransferToFaster(to) => self.if_leader(|leader, server| {
+                leader.transfer_leadership(server, Some(to), TransferReason::Slow);
             }),
         }
     }
@@ -133,34 +133,34 @@ impl Raft {
     /// last call are sent as one batch.
     pub fn outputs(&mut self, now: Now) -> Outputs {
         self.update_time(now);
-        self.timing.follow_membership(&mut self.common);
+        self.timing.follow_membership(&mut self.server);
         self.persist();
         if let ServerState::Leader(leader) = &mut self.state {
-            leader.begin_read_round(&mut self.common);
-            leader.replicate(&mut self.common);
+            leader.begin_read_round(&mut self.server);
+            leader.replicate(&mut self.server);
         } else {
             self.request_read_index();
             self.acknowledge();
             self.prepare_acknowledgement();
         }
-        self.common.apply_committed();
+        self.server.apply_committed();
         self.report_leadership();
-        let common = &mut self.common;
-        let max_cache_bytes = common.config.max_cache_bytes;
-        common
+        let server = &mut self.server;
+        let max_cache_bytes = server.config.max_cache_bytes;
+        server
             .log
-            .shrink_cache(max_cache_bytes, common.commit_index);
-        mem::take(&mut common.out)
+            .shrink_cache(max_cache_bytes, server.commit_index);
+        mem::take(&mut server.out)
     }
 
     /// Returns when [`Input::Wake`] is due, on the monotonic clock, or `None` if no timer is
     /// running.
     pub fn deadline(&self) -> Option<u64> {
-        let common = &self.common;
-        let read_round = common.reads.next_round_at(common);
+        let server = &self.server;
+        let read_round = server.reads.next_round_at(server);
         let deadlines = [
-            common.election_timer.0,
-            common.heartbeat_timer.0,
+            server.election_timer.0,
+            server.heartbeat_timer.0,
             read_round,
             self.next_commit_notice_at(),
         ];
@@ -168,28 +168,28 @@ impl Raft {
     }
 
     pub(crate) fn observe_time(&mut self, now: Now) {
-        self.if_leader(|leader, common| timeouts::detect_pause(common, &mut leader.peers, now));
+        self.if_leader(|leader, server| timeouts::detect_pause(server, &mut leader.peers, now));
         self.update_time(now);
     }
 
     fn update_time(&mut self, now: Now) {
-        let monotonic = self.common.now.monotonic.max(now.monotonic);
-        self.common.now = Now { monotonic, ..now };
+        let monotonic = self.server.now.monotonic.max(now.monotonic);
+        self.server.now = Now { monotonic, ..now };
     }
 
     /// Handles the timers that have expired.
     fn wake(&mut self) {
         if self.lost_data.has_diverged() {
-            self.common.heartbeat_timer.stop();
-            self.common.election_timer.stop();
+            self.server.heartbeat_timer.stop();
+            self.server.election_timer.stop();
             return;
         }
-        let now = self.common.now.monotonic;
-        if self.common.heartbeat_timer.is_due(now) {
-            self.common.heartbeat_timer.stop();
+        let now = self.server.now.monotonic;
+        if self.server.heartbeat_timer.is_due(now) {
+            self.server.heartbeat_timer.stop();
             self.tick();
         }
-        if self.common.election_timer.is_due(now) {
+        if self.server.election_timer.is_due(now) {
             self.handle_election_timeout();
         }
     }
@@ -197,16 +197,16 @@ impl Raft {
     /// Performs the periodic work, once per heartbeat interval.
     fn tick(&mut self) {
         if !self.is_leader() {
-            return self.common.reads.repeat_request();
+            return self.server.reads.repeat_request();
         }
         self.check_quorum();
-        self.if_leader(|leader, common| {
-            leader.check_transfer(common);
-            leader.resume_changes(common);
-            leader.transfer_to_higher_priority(common);
-            catch_up::advance_rounds(common, &mut leader.peers);
-            witness::update_compactions(common, &mut leader.peers);
-            leader.handle_heartbeat_timeout(common);
+        self.if_leader(|leader, server| {
+            leader.check_transfer(server);
+            leader.resume_changes(server);
+            leader.transfer_to_higher_priority(server);
+            catch_up::advance_rounds(server, &mut leader.peers);
+            witness::update_compactions(server, &mut leader.peers);
+            leader.handle_heartbeat_timeout(server);
         });
     }
 
@@ -218,22 +218,22 @@ impl Raft {
         }
         if self.is_misdirected(&message) {
             let event = RaftEvent::Ignored(from.replica, IgnoreReason::RecipientMismatch);
-            return self.common.report(event);
+            return self.server.report(event);
         }
         // The sender need not be a known member. It may be new, and may even be the leader.
-        self.if_leader(|leader, common| {
-            leader.detect_restart(common, from, message.process);
+        self.if_leader(|leader, server| {
+            leader.detect_restart(server, from, message.process);
             let peers = &mut leader.peers;
-            leader.late_entries.detect(common, peers, &message);
+            leader.late_entries.detect(server, peers, &message);
         });
-        let common = &mut self.common;
+        let server = &mut self.server;
         match &message.body {
             Body::RequestVote(_) => self.notify_if_removed(from),
             // A reply is not measured if a leader was elected without waiting for it.
-            Body::RequestVoteReply(reply) if common.leader.is_none() => {
-                let timing = common.config.timing;
-                let now = common.now.monotonic;
-                common.timeouts.measure_vote(timing, now, reply.sent);
+            Body::RequestVoteReply(reply) if server.leader.is_none() => {
+                let timing = server.config.timing;
+                let now = server.now.monotonic;
+                server.timeouts.measure_vote(timing, now, reply.sent_at);
             }
             &Body::Removed {
                 committed,
@@ -250,27 +250,27 @@ impl Raft {
         let Message { from, process, .. } = message;
         match message.body {
             // For the leader.
-            Body::AppendEntriesReply(reply) => self.if_leader(|leader, common| {
-                leader.handle_append_entries_reply(common, from, reply);
+            Body::AppendEntriesReply(reply) => self.if_leader(|leader, server| {
+                leader.handle_append_entries_reply(server, from, reply);
             }),
             Body::InstallSnapshotReply(reply) => {
-                self.if_leader(|leader, common| leader.handle_snapshot_reply(common, from, reply));
+                self.if_leader(|leader, server| leader.handle_snapshot_reply(server, from, reply));
             }
-            Body::Forward(forward) => self.if_leader_of(from, |leader, common| {
-                leader.handle_forward(common, from, process, forward);
+            Body::Forward(forward) => self.if_leader_of(from, |leader, server| {
+                leader.handle_forward(server, from, process, forward);
             }),
-            Body::ReadIndex(number) => {
-                self.if_leader_of(from, |_, common| {
-                    common.reads.add(Reader::Follower(from, number))
+            Body::ReadIndex(round) => {
+                self.if_leader_of(from, |_, server| {
+                    server.reads.add(Reader::Follower(from, round))
                 });
             }
             Body::Query(number, query) => {
-                self.if_leader_of(from, |_, common| {
-                    queries::queue(common, from, number, query)
+                self.if_leader_of(from, |_, server| {
+                    queries::queue(server, from, number, query)
                 });
             }
-            Body::Transfer(to) => self.if_leader_of(from, |leader, common| {
-                leader.transfer_leadership(common, to, TransferReason::Requested);
+            Body::Transfer(to) => self.if_leader_of(from, |leader, server| {
+                leader.transfer_leadership(server, to, TransferReason::Requested);
             }),
             // For followers and candidates.
             _ if self.is_leader() => {}
@@ -279,9 +279,13 @@ impl Raft {
             Body::RequestVoteReply(reply) => self.handle_request_vote_reply(from, reply),
             Body::InstallSnapshot(chunk) => self.handle_install_snapshot(from, chunk),
             Body::BeginLogAfter(base) => self.handle_begin_log_after(from, *base),
-            Body::ForwardRejected(number, why) => self.common.out.rejected.push((number, why)),
-            Body::ReadIndexReply { number, index } => self.handle_read_index_reply(number, index),
-            Body::Answer(number, answer) => self.common.out.answers.push((number, answer)),
+            Body::ForwardRejected(number, rejection) => {
+                self.server.out.rejected.push((number, rejection))
+            }
+            Body::ReadIndexReply { round, index } => self.handle_read_index_reply(round, index),
+            Body::QueryReply(number, response) => {
+                self.server.out.query_responses.push((number, response))
+            }
             Body::TimeoutNow => self.handle_timeout_now(from),
             Body::Stopped => self.handle_crash(from),
             // These are handled in any term, or by the caller.
@@ -293,20 +297,20 @@ impl Raft {
     /// Stops supporting a leader that has probably crashed. A false report is harmless, because the
     /// other voters reject the pre-vote, and the next heartbeat restores the leader.
     fn handle_crash(&mut self, peer: MemberId) {
-        if self.common.leader == Some(peer) && !self.is_leader() {
-            self.become_follower(self.common.current_term, None);
-            let earliest = self.promise.expires_at(&self.common);
-            timeouts::schedule_early_election(&mut self.common, peer, earliest);
+        if self.server.leader == Some(peer) && !self.is_leader() {
+            self.become_follower(self.server.current_term, None);
+            let earliest = self.promise.expires_at(&self.server);
+            timeouts::schedule_early_election(&mut self.server, peer, earliest);
         }
     }
 
     /// Emits an event if the term, the leader or the server state has changed.
     fn report_leadership(&mut self) {
         let term = self.term();
-        let leader = self.common.leader_id();
+        let leader = self.server.leader_id();
         let state = self.state();
         if self.reported.replace((term, leader, state)) != Some((term, leader, state)) {
-            self.common.report(RaftEvent::Leadership {
+            self.server.report(RaftEvent::Leadership {
                 term,
                 leader,
                 state,
@@ -318,18 +322,18 @@ impl Raft {
         matches!(self.state, ServerState::Leader(_))
     }
 
-    /// Calls `act` if this replica is the leader.
-    pub(crate) fn if_leader(&mut self, act: impl FnOnce(&mut Leader, &mut Common)) {
+    /// Calls `action` if this replica is the leader.
+    pub(crate) fn if_leader(&mut self, action: impl FnOnce(&mut Leader, &mut Server)) {
         if let ServerState::Leader(leader) = &mut self.state {
-            act(leader, &mut self.common);
+            action(leader, &mut self.server);
         }
     }
 
-    /// Calls `act` if this replica is the leader and `peer` is a member.
-    fn if_leader_of(&mut self, peer: MemberId, act: impl FnOnce(&mut Leader, &mut Common)) {
-        self.if_leader(|leader, common| {
+    /// Calls `action` if this replica is the leader and `peer` is a member.
+    fn if_leader_of(&mut self, peer: MemberId, action: impl FnOnce(&mut Leader, &mut Server)) {
+        self.if_leader(|leader, server| {
             if leader.peers.contains_key(&peer) {
-                act(leader, common);
+                action(leader, server);
             }
         });
     }

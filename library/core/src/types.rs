@@ -128,8 +128,8 @@ pub enum EntryKind {
     /// A command for the state machine.
     #[n(1)]
     Command,
-    /// A [`Membership`], which takes effect at this entry (Raft §6). The first entry may also contain
-    /// the [initial state](Entry::initial_state).
+    /// A [`Membership`], which takes effect at this entry (Raft §6). The first entry may also
+    /// contain the [initial state](Entry::initial_state).
     #[n(2)]
     Membership,
     /// A client session operation. Sessions apply each command exactly once, even if it is retried
@@ -188,14 +188,14 @@ impl Entry {
 pub struct HardState {
     /// The latest term that the replica has seen (`currentTerm`).
     #[n(0)]
-    pub term: u64,
+    pub current_term: u64,
     /// The candidate that received this replica's vote in the current term (`votedFor`).
     #[n(1)]
-    pub vote: Option<MemberId>,
+    pub voted_for: Option<MemberId>,
     /// An index that is known to be committed. It is not needed for safety and only speeds up
     /// restarts.
     #[n(2)]
-    pub committed: u64,
+    pub commit_index: u64,
     /// A position at which a leader's entry conflicted with a locally committed entry. If set, the
     /// replica must not run, because it may hold the last copy of committed entries.
     #[n(3)]

@@ -133,8 +133,7 @@ impl LogWriter<'_> {
         }
         if let Some(write) = last {
             self.workers.status.emit(&Event::Synced(latency));
-            self.workers
-                .report(Report::Raft(Input::Synced(write.number)));
+            self.workers.report(Report::Raft(Input::Synced(write.id)));
         }
         Ok(())
     }

@@ -254,9 +254,12 @@ impl LockedDirectory {
         let survivor = Survivor {
             replica: identity.replica,
             cluster: identity.cluster,
-            term: restored.hard_state.term.max(last.term),
+            term: restored.hard_state.current_term.max(last.term),
             last,
-            committed: restored.hard_state.committed.clamp(base.index, last.index),
+            committed: restored
+                .hard_state
+                .commit_index
+                .clamp(base.index, last.index),
             snapshot: snapshot.map(|base| base.position),
             membership,
             is_torn: log.torn().is_some(),
@@ -386,11 +389,11 @@ impl LockedDirectory {
             .map(|(index, (kind, payload))| entry(LogId::new(index, term), kind, time, payload))
             .collect();
         Write {
-            number: 0,
+            id: 0,
             hard_state: HardState {
-                term,
-                vote: Some(self.log.identity().member_id()),
-                committed: self.survivor.last.index + entries.len() as u64,
+                current_term: term,
+                voted_for: Some(self.log.identity().member_id()),
+                commit_index: self.survivor.last.index + entries.len() as u64,
                 ..HardState::default()
             },
             base: self.ahead.clone().map(Box::new),

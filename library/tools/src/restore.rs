@@ -164,10 +164,10 @@ impl Restoration {
         // The timestamp must be the same on all members.
         let entry = entry(position, kind, 0, payload);
         Write {
-            number: 0,
+            id: 0,
             hard_state: HardState {
-                term: position.term,
-                committed: position.index,
+                current_term: position.term,
+                commit_index: position.index,
                 ..HardState::default()
             },
             base: Some(Box::new(self.base())),

@@ -65,11 +65,11 @@ impl Log {
             payload,
         };
         let write = Write {
-            number: index,
+            id: index,
             hard_state: HardState {
-                term: 1,
-                vote: None,
-                committed: index - 1,
+                current_term: 1,
+                voted_for: None,
+                commit_index: index - 1,
                 ..HardState::default()
             },
             base: None,

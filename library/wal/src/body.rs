@@ -156,7 +156,7 @@ fn decode_write(input: &mut Bytes, total: usize) -> Result<(Write, Vec<Run>), De
         entries.push(entry);
     }
     let write = Write {
-        number: 0,
+        id: 0,
         hard_state: header.hard_state,
         base: header.base,
         entries: entries.into(),

@@ -62,7 +62,7 @@ fn log_after(state: &SnapshotMeta, suffix: &Suffix) -> Option<Write> {
     let (last_applied, later) = suffix.entries.split_first()?;
     let bytes: usize = later.iter().map(Entry::bytes).sum();
     (last_applied.position == state.position && bytes <= APPEND_BYTES_MAX).then(|| Write {
-        number: 0,
+        id: 0,
         hard_state: suffix.hard_state,
         base: Some(Box::new(state.clone())),
         entries: later.into(),

@@ -212,7 +212,7 @@ impl LogState {
             .take_while(|run| run.span.segment == oldest);
         let is_free = in_oldest.all(|run| run.last() <= base.position.index);
         is_free.then(|| Write {
-            number: 0,
+            id: 0,
             hard_state: self.hard_state,
             base: Some(Box::new(base.clone())),
             entries: [].into(),

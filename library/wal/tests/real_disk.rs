@@ -21,11 +21,11 @@ fn open(dir: &Path) -> Result<(Wal, RecoveredLog), Error> {
 
 fn vote(term: u64) -> Write {
     Write {
-        number: term,
+        id: term,
         hard_state: HardState {
-            term,
-            vote: Some(MemberId::new(1, 7)),
-            committed: 0,
+            current_term: term,
+            voted_for: Some(MemberId::new(1, 7)),
+            commit_index: 0,
             ..HardState::default()
         },
         base: None,
@@ -77,7 +77,7 @@ fn repeated_appends_are_restored() {
     }
     drop(wal);
     let (_wal, recovered) = open(dir.path()).expect("opens");
-    assert_eq!(recovered.restored.hard_state.term, APPENDS as u64);
+    assert_eq!(recovered.restored.hard_state.current_term, APPENDS as u64);
 }
 
 /// Runs another test under `strace`, and returns the system calls that match `filter`.

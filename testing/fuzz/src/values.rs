@@ -8,8 +8,8 @@ use bytes::Bytes;
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply, JoinRequest};
 use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, Content, Forward, Heartbeat,
-    InstallSnapshot, InstallSnapshotReply, Ping, RequestVote, RequestVoteReply, SnapshotOutcome,
-    Stamp, VoteKind,
+    InstallSnapshot, InstallSnapshotReply, Ping, RequestHeader, RequestVote, RequestVoteReply,
+    SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
     Change, Codec, Entry, EntryKind, HardState, Identity, LogId, Member, MemberId, Membership,
@@ -136,9 +136,9 @@ pub fn base(u: &mut Unstructured<'_>) -> Result<SnapshotMeta> {
 
 pub fn hard_state(u: &mut Unstructured<'_>) -> Result<HardState> {
     Ok(HardState {
-        term: number(u)?,
-        vote: optional(u, member_id)?,
-        committed: number(u)?,
+        current_term: number(u)?,
+        voted_for: optional(u, member_id)?,
+        commit_index: number(u)?,
         diverged_at: optional(u, position)?,
         lost_up_to: optional(u, position)?,
     })
@@ -258,13 +258,13 @@ fn rejection(u: &mut Unstructured<'_>) -> Result<Rejection> {
     .clone())
 }
 
-fn stamp(u: &mut Unstructured<'_>) -> Result<Stamp> {
-    Ok(Stamp {
-        number: number(u)?,
-        sent: number(u)?,
-        round: number(u)?,
-        estimate: number(u)?,
-        allowance: number(u)?,
+fn header(u: &mut Unstructured<'_>) -> Result<RequestHeader> {
+    Ok(RequestHeader {
+        rpc_id: number(u)?,
+        sent_at: number(u)?,
+        read_round: number(u)?,
+        timeout_estimate: number(u)?,
+        transfer_allowance: number(u)?,
     })
 }
 
@@ -275,9 +275,9 @@ fn vote_kind(u: &mut Unstructured<'_>) -> Result<VoteKind> {
 fn append(u: &mut Unstructured<'_>) -> Result<AppendEntries> {
     let prev = position(u)?;
     Ok(AppendEntries {
-        stamp: stamp(u)?,
-        prev,
-        committed: number(u)?,
+        header: header(u)?,
+        prev_log: prev,
+        leader_commit: number(u)?,
         compact_to: number(u)?,
         time: number(u)?,
         acknowledged: optional(u, number)?,
@@ -290,7 +290,7 @@ fn append_outcome(u: &mut Unstructured<'_>) -> Result<AppendOutcome> {
         0 => AppendOutcome::Heartbeat,
         1 | 2 => AppendOutcome::Matched(number(u)?),
         _ => AppendOutcome::Rejected {
-            prev: number(u)?,
+            prev_log_index: number(u)?,
             hint: position(u)?,
         },
     })
@@ -298,7 +298,7 @@ fn append_outcome(u: &mut Unstructured<'_>) -> Result<AppendOutcome> {
 
 fn chunk(u: &mut Unstructured<'_>) -> Result<InstallSnapshot> {
     Ok(InstallSnapshot {
-        number: number(u)?,
+        rpc_id: number(u)?,
         base: base(u)?,
         content: snapshot_content(u)?,
         offset: number(u)?,
@@ -386,21 +386,21 @@ fn join_reply(u: &mut Unstructured<'_>) -> Result<JoinReply> {
 pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
     Ok(match u.int_in_range(0..=21)? {
         0 => Body::RequestVote(RequestVote {
-            number: number(u)?,
+            rpc_id: number(u)?,
             kind: vote_kind(u)?,
-            last: position(u)?,
-            sent: number(u)?,
-            estimate: number(u)?,
+            last_log: position(u)?,
+            sent_at: number(u)?,
+            timeout_estimate: number(u)?,
         }),
         1 => Body::RequestVoteReply(RequestVoteReply {
-            number: number(u)?,
+            rpc_id: number(u)?,
             kind: vote_kind(u)?,
-            granted: u.arbitrary()?,
-            sent: number(u)?,
+            vote_granted: u.arbitrary()?,
+            sent_at: number(u)?,
         }),
         2 => Body::AppendEntries(append(u)?),
         3 => Body::AppendEntriesReply(AppendEntriesReply {
-            stamp: stamp(u)?,
+            request: header(u)?,
             promise: number(u)?,
             is_eligible_to_lead: u.arbitrary()?,
             is_slow: u.arbitrary()?,
@@ -408,7 +408,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
         }),
         4 => Body::InstallSnapshot(chunk(u)?.into()),
         5 => Body::InstallSnapshotReply(InstallSnapshotReply {
-            number: number(u)?,
+            rpc_id: number(u)?,
             outcome: snapshot_outcome(u)?,
         }),
         6 => Body::Forward(Forward {
@@ -418,13 +418,13 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
         7 => Body::ForwardRejected(number(u)?, rejection(u)?),
         8 => Body::ReadIndex(number(u)?),
         9 => Body::ReadIndexReply {
-            number: number(u)?,
+            round: number(u)?,
             index: number(u)?,
         },
         10 => Body::TimeoutNow,
         11 => Body::Heartbeat(Heartbeat {
-            stamp: stamp(u)?,
-            committed: number(u)?,
+            header: header(u)?,
+            leader_commit: number(u)?,
         }),
         12 => Body::Removed {
             committed: position(u)?,
@@ -441,7 +441,7 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
         ),
         19 => Body::Join(join_request(u)?.into()),
         20 => Body::JoinReply(join_reply(u)?.into()),
-        _ => Body::Answer(number(u)?, optional(u, payload)?),
+        _ => Body::QueryReply(number(u)?, optional(u, payload)?),
     })
 }
 

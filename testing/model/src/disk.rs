@@ -64,11 +64,11 @@ impl Disk {
             return;
         }
         self.begin_at(base);
-        if base.position.term > self.hard.term {
-            self.hard.term = base.position.term;
-            self.hard.vote = None;
+        if base.position.term > self.hard.current_term {
+            self.hard.current_term = base.position.term;
+            self.hard.voted_for = None;
         }
-        self.hard.committed = base.position.index;
+        self.hard.commit_index = base.position.index;
     }
 
     pub(crate) fn last(&self) -> LogId {

@@ -22,10 +22,10 @@ impl Envelope {
     pub(crate) fn new(mut message: Message) -> Self {
         // The model chooses which timer fires, so measured delays would only multiply the states.
         match &mut message.body {
-            Body::RequestVote(request) => (request.sent, request.estimate) = (u64::MAX, 0),
-            Body::AppendEntries(append) => (append.stamp.estimate, append.stamp.allowance) = (0, 0),
+            Body::RequestVote(request) => (request.sent_at, request.timeout_estimate) = (u64::MAX, 0),
+            Body::AppendEntries(append) => (append.header.timeout_estimate, append.header.transfer_allowance) = (0, 0),
             Body::Heartbeat(heartbeat) => {
-                (heartbeat.stamp.estimate, heartbeat.stamp.allowance) = (0, 0)
+                (heartbeat.header.timeout_estimate, heartbeat.header.transfer_allowance) = (0, 0)
             }
             _ => {}
         }
@@ -62,9 +62,9 @@ impl Envelope {
 /// Returns the timestamp of a request, or the request timestamp that is echoed in a reply.
 fn timestamp(body: &mut Body) -> Option<&mut u64> {
     match body {
-        Body::AppendEntries(append) => Some(&mut append.stamp.sent),
-        Body::Heartbeat(heartbeat) => Some(&mut heartbeat.stamp.sent),
-        Body::AppendEntriesReply(reply) => Some(&mut reply.stamp.sent),
+        Body::AppendEntries(append) => Some(&mut append.header.sent_at),
+        Body::Heartbeat(heartbeat) => Some(&mut heartbeat.header.sent_at),
+        Body::AppendEntriesReply(reply) => Some(&mut reply.request.sent_at),
         _ => None,
     }
 }

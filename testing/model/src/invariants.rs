@@ -158,10 +158,10 @@ impl History {
     fn commits(&mut self, replica: &Replica) -> Result<Vec<LogId>, Invariant> {
         let raft = &replica.raft;
         let (_, seen) = self.progress.entry(replica.id()).or_default();
-        ensure(raft.committed() >= *seen, Invariant::Committed)?;
-        let before = std::mem::replace(seen, raft.committed());
+        ensure(raft.commit_index() >= *seen, Invariant::Committed)?;
+        let before = std::mem::replace(seen, raft.commit_index());
         let mut new = Vec::new();
-        for index in before + 1..=raft.committed() {
+        for index in before + 1..=raft.commit_index() {
             // `begins` checks the start of the log.
             if index <= raft.base().index && index <= self.committed.len() as u64 {
                 continue;

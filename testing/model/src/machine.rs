@@ -40,7 +40,7 @@ impl Machine {
     /// Returns the snapshot as a single chunk.
     pub(crate) fn chunk(&self) -> InstallSnapshot {
         InstallSnapshot {
-            number: 0,
+            rpc_id: 0,
             base: self.at.clone(),
             content: Content::Streamed(0),
             offset: 0,

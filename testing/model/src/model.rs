@@ -93,7 +93,7 @@ impl Cluster {
         }
         let [two, three] = [two, three].map(|id| &state.replica(id).raft);
         assert_eq!(
-            two.committed(),
+            two.commit_index(),
             2,
             "replica 2 should have committed its first entry"
         );

@@ -231,7 +231,7 @@ impl Replica {
     pub(crate) fn flush(&mut self) -> Option<Effects> {
         let (write, reply) = self.writes.pop_front()?;
         self.durable.keep(&write);
-        let number = write.number;
+        let number = write.id;
         let mut effects = self.step(Input::Synced(number));
         effects.messages.splice(..0, reply.map(|reply| *reply));
         Some(effects)
@@ -304,7 +304,7 @@ impl Replica {
         (&self.machine, &self.saved, &self.served).hash(&mut hasher);
         for (write, reply) in &self.writes {
             reply.hash(&mut hasher);
-            (write.number, write.hard_state).hash(&mut hasher);
+            (write.id, write.hard_state).hash(&mut hasher);
             (&write.base, &write.entries).hash(&mut hasher);
         }
         hasher.finish()

@@ -67,18 +67,18 @@ impl World {
             set_disk(&mut disk, words);
             if leader.is_some() {
                 // The election will increment the term, and the new leader will append an entry.
-                disk.hard_state.term -= 1;
+                disk.hard_state.current_term -= 1;
                 let own = disk
                     .entries
                     .pop()
                     .expect("log should end with the leader's entry");
                 assert_eq!(
                     own.position.term,
-                    disk.hard_state.term + 1,
+                    disk.hard_state.current_term + 1,
                     "the last entry must be from the leader's term"
                 );
-                let committed = disk.hard_state.committed;
-                disk.hard_state.committed = committed.min(disk.last().index);
+                let committed = disk.hard_state.commit_index;
+                disk.hard_state.commit_index = committed.min(disk.last().index);
             }
             self.machines.insert(id, Machine::new(config, disk));
             self.with_verbosity(Verbosity::Nothing, |world| world.drain(id));
@@ -164,13 +164,13 @@ fn set_disk(disk: &mut Disk, words: &Words<'_>) {
     }
     let last = disk.last();
     disk.hard_state = HardState {
-        term: words
+        current_term: words
             .number("term")
-            .unwrap_or(last.term.max(disk.hard_state.term)),
-        vote: words.number("vote").map(first_directory),
-        committed: words
+            .unwrap_or(last.term.max(disk.hard_state.current_term)),
+        voted_for: words.number("vote").map(first_directory),
+        commit_index: words
             .number("committed")
-            .unwrap_or(disk.hard_state.committed),
+            .unwrap_or(disk.hard_state.commit_index),
         ..disk.hard_state
     };
 }

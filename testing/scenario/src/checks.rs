@@ -116,7 +116,7 @@ impl World {
 
     fn check_commits(&mut self, id: u64) {
         let raft = self.machines[&id].raft();
-        for index in raft.base().index.max(1)..=raft.committed() {
+        for index in raft.base().index.max(1)..=raft.commit_index() {
             self.check_commit(id, index);
         }
     }
@@ -214,19 +214,19 @@ impl World {
         let disk = &self.machines[&message.from.replica.0].disk;
         let has_voted = |candidate| {
             let hard = disk.hard_state;
-            hard.term == message.term && hard.vote == Some(candidate)
+            hard.current_term == message.term && hard.voted_for == Some(candidate)
         };
         let is_kept = match &message.body {
             Body::RequestVote(vote) => vote.kind == VoteKind::PreVote || has_voted(message.from),
-            Body::RequestVoteReply(reply) if reply.granted => {
+            Body::RequestVoteReply(reply) if reply.vote_granted => {
                 reply.kind == VoteKind::PreVote || has_voted(message.to)
             }
             Body::AppendEntriesReply(reply) => match reply.outcome {
                 AppendOutcome::Matched(index) => {
                     // The leader of a later term may have overwritten the entries in the same sync.
-                    (disk.hard_state.term, disk.last().index) >= (message.term, index)
+                    (disk.hard_state.current_term, disk.last().index) >= (message.term, index)
                 }
-                AppendOutcome::Heartbeat => disk.hard_state.term >= message.term,
+                AppendOutcome::Heartbeat => disk.hard_state.current_term >= message.term,
                 AppendOutcome::Rejected { .. } => true,
             },
             _ => true,

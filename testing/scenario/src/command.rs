@@ -125,7 +125,7 @@ impl World {
                 let query = self.machine(id(1)).queries.pop_front();
                 let query = query.expect("a query should be pending");
                 let answer = query.query.to_ascii_uppercase().into();
-                self.step(id(1), Input::Answer(query, Some(answer)));
+                self.step(id(1), Input::QueryResponse(query, Some(answer)));
             }
             "transfer" => {
                 let to = words.words.get(3).map(|id| ReplicaId(number(id)));
@@ -513,8 +513,8 @@ impl World {
                 .filter_map(|index| raft.term_at(index).map(|term| LogId::new(index, term)));
             let log = transcript::positions(log);
             let term = raft.term();
-            let committed = raft.committed();
-            let durable = raft.durable();
+            let committed = raft.commit_index();
+            let durable = raft.durable_index();
             let line = format!(
                 "{id} {part}, term {term}, log {log}, durable {durable}, committed {committed}"
             );

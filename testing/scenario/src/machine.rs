@@ -156,7 +156,7 @@ impl Machine {
         let now = self.now();
         let raft = Raft::new(self.config.clone(), self.disk.restored(), now);
         let raft = raft.expect("timeouts should be valid");
-        self.shown_committed = raft.committed();
+        self.shown_committed = raft.commit_index();
         self.raft = Some(raft);
         self.starts += 1;
     }
@@ -231,7 +231,7 @@ impl Machine {
             let Some((write, reply)) = self.writes.pop_front() else {
                 return;
             };
-            let number = write.number;
+            let number = write.id;
             self.disk.keep(write);
             self.acknowledgement = reply.or(self.acknowledgement.take());
             self.step(Input::Synced(number));
@@ -275,7 +275,7 @@ impl Machine {
             base.membership = covered.membership().unwrap_or(base.membership);
         }
         InstallSnapshot {
-            number: 0,
+            rpc_id: 0,
             base,
             content: Content::Streamed(0),
             offset: 0,

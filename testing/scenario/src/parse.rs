@@ -158,7 +158,7 @@ pub fn altered(mut message: Message, words: &Words<'_>) -> Message {
         append.acknowledged = words.number("acknowledged").or(append.acknowledged);
     }
     if let Body::AppendEntriesReply(reply) = &mut message.body {
-        reply.stamp.number = words.number("answers").unwrap_or(reply.stamp.number);
+        reply.request.rpc_id = words.number("answers").unwrap_or(reply.request.rpc_id);
     }
     set(&mut message.term, "term");
     set(&mut message.from.directory_id, "directory_id");

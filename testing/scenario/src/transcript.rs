@@ -46,12 +46,12 @@ pub fn member(id: MemberId) -> String {
 pub fn write(write: &Write, before: (u64, Option<MemberId>)) -> String {
     let mut parts = Vec::new();
     let hard_state = write.hard_state;
-    let vote = hard_state.vote;
-    if (hard_state.term, vote) != before {
+    let vote = hard_state.voted_for;
+    if (hard_state.current_term, vote) != before {
         let vote = vote.map_or("no vote".into(), |vote| {
             format!("vote for {}", member(vote))
         });
-        parts.push(format!("term {}, {vote}", hard_state.term));
+        parts.push(format!("term {}, {vote}", hard_state.current_term));
     }
     if let Some(at) = hard_state.diverged_at {
         parts.push(format!("diverged at {at}"));
@@ -77,14 +77,18 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
                 VoteKind::Vote => "RequestVote",
                 VoteKind::Transfer => "RequestVote after TimeoutNow",
             };
-            format!("{kind}, term {term}, log up to {}", request.last)
+            format!("{kind}, term {term}, log up to {}", request.last_log)
         }
         Body::RequestVoteReply(reply) => {
             let kind = match reply.kind {
                 VoteKind::PreVote => "PreVote",
                 VoteKind::Vote | VoteKind::Transfer => "RequestVote",
             };
-            let granted = if reply.granted { "granted" } else { "rejected" };
+            let granted = if reply.vote_granted {
+                "granted"
+            } else {
+                "rejected"
+            };
             format!("{kind} {granted}, term {term}")
         }
         Body::AppendEntries(append) => {
@@ -99,21 +103,26 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
             };
             format!(
                 "AppendEntries {entries} after {}, committed {}{compact_to}{}",
-                append.prev,
-                append.committed,
-                rounds.print(append.stamp.round)
+                append.prev_log,
+                append.leader_commit,
+                rounds.print(append.header.read_round)
             )
         }
         Body::Heartbeat(heartbeat) => {
-            let round = rounds.print(heartbeat.stamp.round);
-            format!("Heartbeat, committed {}{round}", heartbeat.committed)
+            let round = rounds.print(heartbeat.header.read_round);
+            format!("Heartbeat, committed {}{round}", heartbeat.leader_commit)
         }
         Body::AppendEntriesReply(reply) => {
-            let round = rounds.print(reply.stamp.round);
+            let round = rounds.print(reply.request.read_round);
             match reply.outcome {
                 AppendOutcome::Matched(index) => format!("AppendEntries ok up to {index}{round}"),
-                AppendOutcome::Rejected { prev, hint } => {
-                    format!("AppendEntries rejected, no entry {prev}, hint {hint}, term {term}")
+                AppendOutcome::Rejected {
+                    prev_log_index,
+                    hint,
+                } => {
+                    format!(
+                        "AppendEntries rejected, no entry {prev_log_index}, hint {hint}, term {term}"
+                    )
                 }
                 AppendOutcome::Heartbeat => format!("Heartbeat ok{round}"),
             }
@@ -136,8 +145,8 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
         Body::ReadIndex(_) => "ReadIndex".into(),
         Body::ReadIndexReply { index, .. } => format!("ReadIndex is {index}"),
         Body::Query(_, query) => format!("Query {}", payload(query)),
-        Body::Answer(_, None) => "Answer (failed)".into(),
-        Body::Answer(_, Some(answer)) => format!("Answer {}", payload(answer)),
+        Body::QueryReply(_, None) => "Answer (failed)".into(),
+        Body::QueryReply(_, Some(answer)) => format!("Answer {}", payload(answer)),
         Body::TimeoutNow => "TimeoutNow".into(),
         Body::Transfer(Some(to)) => format!("Transfer to {to}"),
         Body::Transfer(None) => "Transfer".into(),

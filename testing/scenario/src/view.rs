@@ -88,13 +88,13 @@ fn replica(id: u64, machine: &Machine) -> ReplicaView {
         state: raft.map(Raft::state),
         is_voter: disk.membership().is_voter(ReplicaId(id)),
         is_disk_hung: machine.is_disk_hung,
-        term: raft.map_or(disk.hard_state.term, Raft::term),
-        vote: disk.hard_state.vote.map(|vote| vote.replica.0),
+        term: raft.map_or(disk.hard_state.current_term, Raft::term),
+        vote: disk.hard_state.voted_for.map(|vote| vote.replica.0),
         snapshot: disk.base.position.index,
         entries: disk.entries.iter().map(entry).collect(),
-        durable: raft.map_or(last, Raft::durable),
-        committed: raft.map_or(disk.hard_state.committed.min(last), Raft::committed),
-        applied: raft.map_or(0, Raft::applied),
+        durable: raft.map_or(last, Raft::durable_index),
+        committed: raft.map_or(disk.hard_state.commit_index.min(last), Raft::commit_index),
+        applied: raft.map_or(0, Raft::last_applied),
     }
 }
 

@@ -172,7 +172,7 @@ impl World {
                 .iter()
                 .filter(|entry| entry.proposal >> 32 == prefix);
             proposed.extend(own.map(|entry| (entry.proposal, Ok(entry.position))));
-            let known = (before.term, before.vote);
+            let known = (before.current_term, before.voted_for);
             self.print_detail(format!("{id} disk   {}", transcript::write(&write, known)));
             self.machine(id)
                 .writes
@@ -212,7 +212,7 @@ impl World {
             ));
             self.machine(id).queries.push_back(query);
         }
-        for (ticket, answer) in outputs.answers {
+        for (ticket, answer) in outputs.query_responses {
             let what = self.tickets[ticket as usize].clone();
             self.print_answer(format!(
                 "{id} gets the response to {what}: {}",
@@ -279,7 +279,7 @@ impl World {
 
     fn show_committed(&mut self, id: u64) {
         let machine = self.machine(id);
-        let committed = machine.raft().committed();
+        let committed = machine.raft().commit_index();
         if machine.shown_committed != committed {
             machine.shown_committed = committed;
             self.print(format!("{id} committed {committed}"));

@@ -203,7 +203,7 @@ fn torn_tail_is_truncated() {
         .expect("log should be intact")
         .expect("log should exist");
     let write = Write {
-        number: 0,
+        id: 0,
         hard_state: log.restored().hard_state,
         base: None,
         entries: [].into(),

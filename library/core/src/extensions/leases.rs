@@ -7,7 +7,7 @@
 use crate::Leases;
 use crate::config::{ELECTION_MAX, nanos};
 use crate::figure2::leader::{Peers, reached_by_quorum};
-use crate::figure2::server::Common;
+use crate::figure2::server::Server;
 
 /// A follower's promise to vote only for the target of a leadership transfer.
 #[derive(Clone, Copy, Debug, Default, Hash)]
@@ -17,25 +17,25 @@ pub(crate) struct Promise {
 
 impl Promise {
     /// Assumes the longest promise, because the replica may have made one before it restarted.
-    pub(crate) fn at_startup(common: &Common) -> Self {
-        let until = common.now.monotonic + longest(common);
+    pub(crate) fn at_startup(server: &Server) -> Self {
+        let until = server.now.monotonic + longest(server);
         Self { until }
     }
 
     /// Extends the promise for a reply to the leader, and returns its duration in nanoseconds.
-    pub(crate) fn extend(&mut self, common: &Common) -> u64 {
-        let duration = longest(common).min(common.config.timing.election_nanos());
-        self.until = self.until.max(common.now.monotonic + duration);
+    pub(crate) fn extend(&mut self, server: &Server) -> u64 {
+        let duration = longest(server).min(server.config.timing.election_nanos());
+        self.until = self.until.max(server.now.monotonic + duration);
         duration
     }
 
-    pub(crate) fn is_binding(&self, common: &Common) -> bool {
-        common.now.monotonic < self.until
+    pub(crate) fn is_binding(&self, server: &Server) -> bool {
+        server.now.monotonic < self.until
     }
 
     /// Returns the earliest time from now on at which the promise is not binding.
-    pub(crate) fn expires_at(&self, common: &Common) -> u64 {
-        self.until.max(common.now.monotonic)
+    pub(crate) fn expires_at(&self, server: &Server) -> u64 {
+        self.until.max(server.now.monotonic)
     }
 
     /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
@@ -52,11 +52,11 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// Records the `promise` in the reply to a request that was `sent` at that time.
-    pub(crate) fn extend(&mut self, common: &Common, sent: u64, promise: u64) {
-        if let Some(Leases { drift, .. }) = common.config.leases {
+    /// Records the `promise` in the reply to a request that was sent at `sent_at`.
+    pub(crate) fn extend(&mut self, server: &Server, sent_at: u64, promise: u64) {
+        if let Some(Leases { drift, .. }) = server.config.leases {
             // A lease counts from the send time, because the reply may have been delayed.
-            let promised_until = sent + promise.min(longest(common));
+            let promised_until = sent_at + promise.min(longest(server));
             self.until = self.until.max(promised_until.saturating_sub(nanos(drift)));
         }
     }
@@ -68,14 +68,14 @@ impl Lease {
 }
 
 /// Returns whether the promises of a quorum are still valid.
-pub(crate) fn is_held(common: &Common, peers: &Peers) -> bool {
-    common.config.leases.is_some()
-        && common.now.monotonic
-            < reached_by_quorum(common, peers, u64::MAX, |peer| peer.lease.until)
+pub(crate) fn is_held(server: &Server, peers: &Peers) -> bool {
+    server.config.leases.is_some()
+        && server.now.monotonic
+            < reached_by_quorum(server, peers, u64::MAX, |peer| peer.lease.until)
 }
 
 /// Returns the longest possible promise, which never exceeds an election timeout.
-fn longest(common: &Common) -> u64 {
-    let leases = common.config.leases;
+fn longest(server: &Server) -> u64 {
+    let leases = server.config.leases;
     leases.map_or(0, |leases| nanos(leases.longest.min(ELECTION_MAX)))
 }

@@ -27,7 +27,7 @@
 use core::iter;
 
 use crate::figure2::leader::Progress;
-use crate::figure2::server::Common;
+use crate::figure2::server::Server;
 use crate::message::AppendEntries;
 use crate::{HardState, LogId, MemberId, RaftEvent, SnapshotMeta};
 
@@ -56,62 +56,66 @@ impl LostData {
     }
 
     /// Records the loss that a request reveals. Returns `false` if the logs have diverged.
-    pub(crate) fn check_request(&mut self, common: &mut Common, request: &AppendEntries) -> bool {
+    pub(crate) fn check_request(&mut self, server: &mut Server, request: &AppendEntries) -> bool {
         let positions = request.entries.iter().map(|entry| entry.position);
-        let is_consistent = self.check(common, iter::once(request.prev).chain(positions));
+        let is_consistent = self.check(server, iter::once(request.prev_log).chain(positions));
         if is_consistent {
-            self.update_lost(common, request.acknowledged, request.committed);
+            self.update_lost(server, request.acknowledged, request.leader_commit);
         }
         is_consistent
     }
 
     /// Returns `false` if a snapshot has diverged from the committed entries.
-    pub(crate) fn check_snapshot(&mut self, common: &mut Common, base: &SnapshotMeta) -> bool {
+    pub(crate) fn check_snapshot(&mut self, server: &mut Server, base: &SnapshotMeta) -> bool {
         // If the last committed entry matches, so do all earlier entries (Log Matching, Raft §5.3).
-        let at_committed = base.position_at(common.commit_index);
-        self.check(common, iter::once(base.position).chain(at_committed))
+        let at_committed = base.position_at(server.commit_index);
+        self.check(server, iter::once(base.position).chain(at_committed))
     }
 
     /// Records the first of the leader's positions that conflicts with a committed entry, and
     /// returns `true` if there is none.
-    fn check(&mut self, common: &mut Common, mut positions: impl Iterator<Item = LogId>) -> bool {
-        let committed = common.log.base().index..=common.commit_index;
-        let conflicts = |at: &LogId| committed.contains(&at.index) && !common.log.contains(*at);
-        let Some(at) = positions.find(conflicts) else {
+    fn check(&mut self, server: &mut Server, mut positions: impl Iterator<Item = LogId>) -> bool {
+        let committed = server.log.base().index..=server.commit_index;
+        let conflicts = |position: &LogId| {
+            committed.contains(&position.index) && !server.log.contains(*position)
+        };
+        let Some(position) = positions.find(conflicts) else {
             return true;
         };
-        self.diverged_at = Some(at);
-        common.disk.save_hard_state();
+        self.diverged_at = Some(position);
+        server.disk.save_hard_state();
         false
     }
 
     /// Compares the log with the index that this replica has acknowledged to the current leader.
     ///
     /// The leader's next request corrects a forged index. It cannot lower the position at which
-    /// this replica joined, because that was `committed` before the first acknowledgment.
-    fn update_lost(&mut self, common: &mut Common, acknowledged: Option<u64>, committed: u64) {
-        let term = common.current_term;
+    /// this replica joined, because that was committed before the first acknowledgment.
+    fn update_lost(&mut self, server: &mut Server, acknowledged: Option<u64>, leader_commit: u64) {
+        let term = server.current_term;
         let by_this_leader = acknowledged.map(|index| LogId::new(index, term));
-        let is_superseded =
-            |at: &LogId| acknowledged.is_some() && at.term == term && at.index > committed;
-        let lost_up_to = by_this_leader.max(self.lost_up_to.filter(|at| !is_superseded(at)));
-        let lost_up_to = lost_up_to.filter(|at| *at > common.log.last());
+        let is_superseded = |position: &LogId| {
+            acknowledged.is_some() && position.term == term && position.index > leader_commit
+        };
+        let lost_up_to =
+            by_this_leader.max(self.lost_up_to.filter(|position| !is_superseded(position)));
+        let lost_up_to = lost_up_to.filter(|position| *position > server.log.last());
         if lost_up_to == self.lost_up_to {
             return;
         }
         self.lost_up_to = lost_up_to;
-        common.disk.save_hard_state();
-        if let Some(at) = lost_up_to {
+        server.disk.save_hard_state();
+        if let Some(position) = lost_up_to {
             // The vote of this term may be lost too. Recording a vote for the leader is harmless.
-            common.voted_for = common.voted_for.or(common.leader);
-            common.report(RaftEvent::LostEntries(common.config.id.replica, at));
+            server.voted_for = server.voted_for.or(server.leader);
+            server.report(RaftEvent::LostEntries(server.config.id.replica, position));
         }
     }
 
     /// Reports a divergence once it is durable.
-    pub(crate) fn report_divergence(&self, common: &mut Common) {
-        if let (Some(at), true) = (self.diverged_at, common.disk.is_hard_state_durable()) {
-            common.report(RaftEvent::ClusterLostEntries(at));
+    pub(crate) fn report_divergence(&self, server: &mut Server) {
+        if let (Some(position), true) = (self.diverged_at, server.disk.is_hard_state_durable()) {
+            server.report(RaftEvent::ClusterLostEntries(position));
         }
     }
 
@@ -158,10 +162,10 @@ impl Acknowledged {
 
 /// Emits an event if the `hint` of a rejection shows that a follower no longer has an entry that it
 /// acknowledged in this term.
-pub(crate) fn report_loss(common: &mut Common, id: MemberId, peer: &Progress, hint: LogId) {
+pub(crate) fn report_loss(server: &mut Server, id: MemberId, peer: &Progress, hint: LogId) {
     let index = peer.acknowledged.index.unwrap_or(0);
-    let at = LogId::new(index, common.current_term);
-    if index > peer.match_index && at > hint {
-        common.report(RaftEvent::LostEntries(id.replica, at));
+    let position = LogId::new(index, server.current_term);
+    if index > peer.match_index && position > hint {
+        server.report(RaftEvent::LostEntries(id.replica, position));
     }
 }

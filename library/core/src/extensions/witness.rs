@@ -11,7 +11,7 @@
 use alloc::vec::Vec;
 
 use crate::figure2::leader::{Peers, member_value};
-use crate::figure2::server::Common;
+use crate::figure2::server::Server;
 use crate::message::Body;
 use crate::thesis::catch_up::has_caught_up;
 use crate::thesis::snapshot;
@@ -32,55 +32,57 @@ impl Compaction {
 ///
 /// The index does not depend on the witness's acknowledgments, because a witness with a full disk
 /// cannot persist a new term and therefore cannot acknowledge any entries to a new leader.
-pub(crate) fn update_compactions(common: &Common, peers: &mut Peers) {
-    let members = common.membership();
-    let durable = member_value(common, peers, common.log.durable(), |peer| peer.match_index);
-    let kept_by_others = members.reached_by_enough_full_replicas(durable);
+pub(crate) fn update_compactions(server: &Server, peers: &mut Peers) {
+    let members = server.membership();
+    let durable = member_value(server, peers, server.log.durable_index(), |peer| {
+        peer.match_index
+    });
+    let on_full_replicas = members.reached_by_enough_full_replicas(durable);
     // The index does not overtake a full replica that has caught up. Under steady writes, a distant
     // one would otherwise never count in `check_successor`.
     let slowest = peers
         .iter()
-        .filter(|(id, peer)| !members.is_witness(id.replica) && peer.is_caught_up(common))
+        .filter(|(id, peer)| !members.is_witness(id.replica) && peer.is_caught_up(server))
         .map(|(_, peer)| peer.match_index)
-        .fold(common.commit_index, u64::min);
+        .fold(server.commit_index, u64::min);
     for (id, peer) in peers {
         if members.is_witness(id.replica) {
-            peer.compaction = Compaction(kept_by_others.min(slowest.max(peer.compaction.0)));
+            peer.compaction = Compaction(on_full_replicas.min(slowest.max(peer.compaction.0)));
         }
     }
 }
 
 /// On a witness, discards the entries up to `index` that are committed and locally durable.
-pub(crate) fn compact(common: &mut Common, index: u64) {
-    if common.config.witness && index > common.log.base().index {
-        common.apply_committed();
-        snapshot::compact(common, index.min(common.last_applied));
+pub(crate) fn compact(server: &mut Server, index: u64) {
+    if server.config.witness && index > server.log.base().index {
+        server.apply_committed();
+        snapshot::compact(server, index.min(server.last_applied));
     }
 }
 
 /// Sends a witness the metadata of a snapshot at `index`, in place of the snapshot.
-pub(crate) fn send_metadata(common: &mut Common, to: MemberId, index: u64) {
-    if index <= common.last_applied {
-        let base = common.log.base_at(index);
-        common.send(to, Body::BeginLogAfter(base.into()));
+pub(crate) fn send_metadata(server: &mut Server, to: MemberId, index: u64) {
+    if index <= server.last_applied {
+        let base = server.log.base_at(index);
+        server.send(to, Body::BeginLogAfter(base.into()));
     }
 }
 
 /// Returns whether this replica is a witness, and the result of `proposal` needs a state machine.
-pub(crate) fn rejects(common: &Common, proposal: &Proposal) -> bool {
-    common.config.witness && proposal.kind != EntryKind::Membership
+pub(crate) fn rejects(server: &Server, proposal: &Proposal) -> bool {
+    server.config.witness && proposal.kind != EntryKind::Membership
 }
 
 /// Returns whether this replica is a witness with an empty log. It must not be elected, because the
 /// first entry contains the leader's initial state.
-pub(crate) fn lacks_initial_state(common: &Common) -> bool {
-    common.config.witness && common.log.last().index == 0
+pub(crate) fn lacks_initial_state(server: &Server) -> bool {
+    server.config.witness && server.log.last().index == 0
 }
 
 /// Returns whether this replica is a witness that has discarded entries after `last`, and therefore
 /// cannot bring a replica whose log ends there up to date.
-pub(crate) fn has_discarded_after(common: &Common, last: LogId) -> bool {
-    common.config.witness && common.log.base().index > last.index
+pub(crate) fn has_discarded_after(server: &Server, last: LogId) -> bool {
+    server.config.witness && server.log.base().index > last.index
 }
 
 /// Checks that enough full replicas of `next` have caught up, and have the entries up to `index`.
@@ -91,7 +93,7 @@ pub(crate) fn has_discarded_after(common: &Common, last: LogId) -> bool {
 /// only one full replica, or if fewer than two full replicas had all entries before the change. The
 /// second exception allows a failed replica to be removed.
 pub(crate) fn check_successor(
-    common: &Common,
+    server: &Server,
     peers: &Peers,
     next: &Membership,
     index: u64,
@@ -103,10 +105,10 @@ pub(crate) fn check_successor(
         voters.filter(|id| members.may_lead(*id)).collect()
     };
     let count_ready = |full: &[MemberId], index| {
-        let is_ready = |id: &&MemberId| has_caught_up(common, peers, **id, discarded.max(index));
+        let is_ready = |id: &&MemberId| has_caught_up(server, peers, **id, discarded.max(index));
         full.iter().filter(is_ready).count()
     };
-    let before = full(common.membership());
+    let before = full(server.membership());
     let after = full(next);
     let needed = after.len().min(count_ready(&before, 0)).clamp(1, 2);
     if after.len() < next.voting_ids().count() && count_ready(&after, index) < needed {

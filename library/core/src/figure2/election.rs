@@ -17,7 +17,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::figure2::leader::Leader;
-use crate::figure2::server::{Common, ServerState};
+use crate::figure2::server::{Server, ServerState};
 use crate::message::{Body, RequestVote, RequestVoteReply, VoteKind};
 use crate::{LogId, MemberId, Raft, RaftEvent, VoteRejection};
 
@@ -42,48 +42,50 @@ impl Raft {
         if !self.adopt_term(from, term, false) {
             return;
         }
-        let rejection = match self.common.voted_for {
+        let rejection = match self.server.voted_for {
             // Figure 2, step 1: reject a stale term.
-            _ if term < self.common.current_term => Some(VoteRejection::StaleTerm),
+            _ if term < self.server.current_term => Some(VoteRejection::StaleTerm),
             // Figure 2, step 2: vote for at most one candidate per term...
             Some(other) if other != from => Some(VoteRejection::Voted(other.replica)),
             // Extension: once the term has a leader, the election is over. This replica may have
             // lost the record of its vote.
             None if self.follower.has_leader() => {
-                Some(VoteRejection::HasLeader(self.common.leader_id()))
+                Some(VoteRejection::HasLeader(self.server.leader_id()))
             }
             // ...and only if its log is at least as up-to-date as this one.
-            _ if !self.is_up_to_date(request.last) => Some(VoteRejection::StaleLog(request.last)),
+            _ if !self.is_up_to_date(request.last_log) => {
+                Some(VoteRejection::StaleLog(request.last_log))
+            }
             _ => None,
         };
-        let common = &mut self.common;
+        let server = &mut self.server;
         if let Some(rejection) = rejection {
-            common.report(RaftEvent::VoteRejected(from.replica, rejection));
-        } else if common.voted_for.is_none() {
-            common.vote_for(from);
-            common.timeouts.follow_candidate(request.estimate); // Extension
+            server.report(RaftEvent::VoteRejected(from.replica, rejection));
+        } else if server.voted_for.is_none() {
+            server.vote_for(from);
+            server.timeouts.follow_candidate(request.timeout_estimate); // Extension
             // Figure 2, Followers, rule 2: granting a vote postpones this replica's own election.
-            common.reset_election_timer();
+            server.reset_election_timer();
         }
         // Persist the vote before replying, even if the request is a duplicate.
-        common.send_once_durable(from, request.reply(rejection.is_none()));
+        server.send_once_durable(from, request.reply(rejection.is_none()));
         self.campaign_for_log(rejection); // Extension
     }
 
-    /// Returns whether a log that ends at `last` is at least as up-to-date as this replica's log
-    /// (Raft §5.4.1). Positions are compared by term first, and then by index.
-    pub(crate) fn is_up_to_date(&self, last: LogId) -> bool {
+    /// Returns whether a log that ends at `last_log` is at least as up-to-date as this replica's
+    /// log (Raft §5.4.1). Positions are compared by term first, and then by index.
+    pub(crate) fn is_up_to_date(&self, last_log: LogId) -> bool {
         // Extension: entries that this replica has acknowledged and then lost count too.
-        last >= self.common.log.last() && last >= self.lost_data.lost_up_to()
+        last_log >= self.server.log.last() && last_log >= self.lost_data.lost_up_to()
     }
 
     /// Figure 2, Followers, rule 2, and Candidates, rule 4: starts a new election when the election
     /// timeout elapses. Once a quorum has granted the pre-vote, [`count_vote`](Self::count_vote)
     /// calls [`become_candidate`](Self::become_candidate).
     pub(crate) fn handle_election_timeout(&mut self) {
-        self.common.reset_election_timer();
+        self.server.reset_election_timer();
         // Extension: a replica that has granted the leader a lease waits until it expires.
-        if !self.promise.is_binding(&self.common) {
+        if !self.promise.is_binding(&self.server) {
             self.start_pre_vote(); // Thesis §9.6
         }
     }
@@ -92,25 +94,25 @@ impl Raft {
     /// timer, and requests votes from all other voters.
     pub(crate) fn become_candidate(&mut self, kind: VoteKind) {
         // This enters the new term, and resets the election timer because it ends the pre-vote.
-        self.become_follower(self.common.current_term + 1, None);
-        self.common.vote_for(self.common.config.id);
+        self.become_follower(self.server.current_term + 1, None);
+        self.server.vote_for(self.server.config.id);
         let request = self.start_campaign(kind);
-        for voter in self.common.other_voters() {
+        for voter in self.server.other_voters() {
             // The term, the vote and the last log position in the request must be durable before
             // the request is sent. The write of the vote includes all pending entries.
             let request = Body::RequestVote(request);
-            self.common.send_once_durable(voter, request);
+            self.server.send_once_durable(voter, request);
         }
     }
 
     /// Enters the candidate state, and returns the request to send to the other voters.
     pub(crate) fn start_campaign(&mut self, kind: VoteKind) -> RequestVote {
         let request = RequestVote {
-            last: self.common.log.last(), // `lastLogIndex` and `lastLogTerm`
+            last_log: self.server.log.last(),
             kind,
-            number: self.common.outbox.next_number(),
-            sent: self.common.now.monotonic,
-            estimate: self.common.timeouts.estimate(), // Extension
+            rpc_id: self.server.next_rpc_id(),
+            sent_at: self.server.now.monotonic,
+            timeout_estimate: self.server.timeouts.estimate(), // Extension
         };
         let votes = BTreeSet::new();
         self.state = ServerState::Candidate(Candidate { request, votes });
@@ -122,16 +124,16 @@ impl Raft {
         let ServerState::Candidate(candidate) = &self.state else {
             return;
         };
-        if reply.granted && reply.number == candidate.request.number {
+        if reply.vote_granted && reply.rpc_id == candidate.request.rpc_id {
             self.count_vote(from);
         }
     }
 
     /// Counts the candidate's own vote once it is durable.
     pub(crate) fn count_own_vote(&mut self) {
-        let own = self.common.config.id;
-        if self.common.disk.is_hard_state_durable() && self.common.voted_for == Some(own) {
-            self.count_vote(own);
+        let own_id = self.server.config.id;
+        if self.server.disk.is_hard_state_durable() && self.server.voted_for == Some(own_id) {
+            self.count_vote(own_id);
         }
     }
 
@@ -143,7 +145,7 @@ impl Raft {
         };
         let votes = &mut candidate.votes;
         votes.insert(voter);
-        let membership = self.common.membership();
+        let membership = self.server.membership();
         if !membership.has_quorum_of(|id| votes.contains(&id)) {
             return;
         }
@@ -151,26 +153,26 @@ impl Raft {
             if self.may_start_election() {
                 self.become_candidate(VoteKind::Vote);
             }
-        } else if votes.contains(&self.common.config.id) {
+        } else if votes.contains(&self.server.config.id) {
             // The candidate's own vote is durable, which shows that its disk works.
             self.become_leader();
         }
     }
 
     fn become_leader(&mut self) {
-        let common = &mut self.common;
-        common.leader = Some(common.config.id);
-        common.last_contact = common.now.monotonic;
-        common.election_timer.stop();
+        let server = &mut self.server;
+        server.leader = Some(server.config.id);
+        server.last_contact = server.now.monotonic;
+        server.election_timer.stop();
         // Figure 2, Leaders, rule 1: the first heartbeats are due immediately.
-        common.heartbeat_timer.start(common.now.monotonic);
-        common.reads.restart(); // Thesis §6.4
-        common.timeouts.record_leader(); // Extension
-        self.state = ServerState::Leader(Leader::new(common));
+        server.heartbeat_timer.start(server.now.monotonic);
+        server.reads.restart(); // Thesis §6.4
+        server.timeouts.record_leader(); // Extension
+        self.state = ServerState::Leader(Leader::new(server));
     }
 }
 
-impl Common {
+impl Server {
     /// Restarts the election timer with a random duration between one and two election timeouts,
     /// so that split votes are rare (Raft §5.2).
     pub(crate) fn reset_election_timer(&mut self) {
@@ -195,12 +197,12 @@ impl Common {
 
 impl RequestVote {
     /// Returns the reply, which repeats the fields that identify this request.
-    pub(crate) fn reply(&self, granted: bool) -> Body {
+    pub(crate) fn reply(&self, vote_granted: bool) -> Body {
         Body::RequestVoteReply(RequestVoteReply {
-            number: self.number,
-            sent: self.sent,
+            rpc_id: self.rpc_id,
+            sent_at: self.sent_at,
             kind: self.kind,
-            granted,
+            vote_granted,
         })
     }
 }

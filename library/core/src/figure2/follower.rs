@@ -7,8 +7,10 @@
 use alloc::sync::Arc;
 
 use crate::extensions::witness;
-use crate::figure2::server::Common;
-use crate::message::{AppendEntries, AppendEntriesReply, AppendOutcome, Body, Heartbeat, Stamp};
+use crate::figure2::server::Server;
+use crate::message::{
+    AppendEntries, AppendEntriesReply, AppendOutcome, Body, Heartbeat, RequestHeader,
+};
 use crate::{Entry, EntryKind, LogId, MemberId, Raft};
 
 /// A follower's replication state, which is reset when the term changes.
@@ -23,7 +25,7 @@ pub(crate) struct FollowerState {
     /// sync completes.
     acknowledged: u64,
     /// Identifies the most recent request.
-    last_request: Stamp,
+    last_request: RequestHeader,
     /// Whether an AppendEntries needs a reply, even if there is nothing new to acknowledge.
     is_reply_due: bool,
     /// Whether a heartbeat needs a reply.
@@ -34,100 +36,106 @@ impl Raft {
     /// Figure 2, AppendEntries RPC, step 1: rejects a request from the leader of an earlier term,
     /// which learns the current term from the reply. Other stale messages get no reply.
     pub(crate) fn reject_stale_term(&mut self, from: MemberId, body: &Body) {
-        let prev = match body {
-            Body::AppendEntries(request) => request.prev.index,
+        let prev_log_index = match body {
+            Body::AppendEntries(request) => request.prev_log.index,
             Body::Heartbeat(_) => 0,
             _ => return,
         };
         let hint = LogId::default();
-        let outcome = AppendOutcome::Rejected { prev, hint };
-        let rejection = reply(&self.common, Stamp::default(), 0, outcome);
-        self.common.send(from, rejection);
+        let outcome = AppendOutcome::Rejected {
+            prev_log_index,
+            hint,
+        };
+        let rejection = reply(&self.server, RequestHeader::default(), 0, outcome);
+        self.server.send(from, rejection);
     }
 
     /// Figure 2, AppendEntries RPC, steps 2 to 5: handles a request from the current term.
     pub(crate) fn handle_append_entries(&mut self, from: MemberId, request: AppendEntries) {
-        self.follow_leader(from, request.stamp);
-        let common = &mut self.common;
+        self.follow_leader(from, request.header);
+        let server = &mut self.server;
         let follower = &mut self.follower;
-        if !is_well_formed(&request, common.current_term) {
+        if !is_well_formed(&request, server.current_term) {
             return;
         }
-        if !self.lost_data.check_request(common, &request) {
-            return self.become_follower(self.common.current_term, None); // Extension
+        if !self.lost_data.check_request(server, &request) {
+            return self.become_follower(self.server.current_term, None); // Extension
         }
 
-        // Figure 2, step 2: reject the request unless the log contains `prev`, the entry before the
-        // new ones (`prevLogIndex` and `prevLogTerm`). Committed entries always match the leader's,
-        // even if a snapshot has replaced them (Leader Completeness, Raft §5.4).
-        let prev = request.prev.index;
-        if prev > common.commit_index && !common.log.contains(request.prev) {
+        // Figure 2, step 2: reject the request unless the log contains `prev_log`, the entry before
+        // the new ones. Committed entries always match the leader's, even if a snapshot has
+        // replaced them (Leader Completeness, Raft §5.4).
+        let prev_log_index = request.prev_log.index;
+        if prev_log_index > server.commit_index && !server.log.contains(request.prev_log) {
             // The hint is the last position at which the logs may still match.
-            let hint = common.log.find_conflict_by_term(request.prev);
-            let outcome = AppendOutcome::Rejected { prev, hint };
-            return common.send(from, reply(common, request.stamp, 0, outcome));
+            let hint = server.log.find_conflict_by_term(request.prev_log);
+            let outcome = AppendOutcome::Rejected {
+                prev_log_index,
+                hint,
+            };
+            return server.send(from, reply(server, request.header, 0, outcome));
         }
 
         // Figure 2, steps 3 to 5.
         let is_empty = request.entries.is_empty();
-        let matched = follower.merge_entries(common, prev, request.entries);
-        let matched = matched.max(common.commit_index);
+        let matched = follower.merge_entries(server, prev_log_index, request.entries);
+        let matched = matched.max(server.commit_index);
         follower.verify(matched);
-        follower.update_commit_index(common, request.committed);
+        follower.update_commit_index(server, request.leader_commit);
 
         // `acknowledge` replies after the sync. It replies immediately if there is nothing to sync,
         // or if the leader needs the reply to confirm reads (thesis §6.4).
-        follower.is_reply_due |= is_empty || matched <= common.log.durable();
-        follower.is_reply_due |= request.stamp.round > follower.last_request.round;
-        follower.last_request = follower.last_request.max(request.stamp);
-        witness::compact(common, request.compact_to); // Extension
+        follower.is_reply_due |= is_empty || matched <= server.log.durable_index();
+        follower.is_reply_due |= request.header.read_round > follower.last_request.read_round;
+        follower.last_request = follower.last_request.max(request.header);
+        witness::compact(server, request.compact_to); // Extension
     }
 
     /// Extension: handles a [`Heartbeat`] message. Unlike the paper's heartbeat, which is an empty
     /// AppendEntries, it has no consistency check, and may therefore overtake entries.
     pub(crate) fn handle_heartbeat(&mut self, from: MemberId, heartbeat: Heartbeat) {
-        self.follow_leader(from, heartbeat.stamp);
+        self.follow_leader(from, heartbeat.header);
         let follower = &mut self.follower;
         follower.is_heartbeat_reply_due = true;
-        follower.last_request = follower.last_request.max(heartbeat.stamp);
-        follower.update_commit_index(&mut self.common, heartbeat.committed);
+        follower.last_request = follower.last_request.max(heartbeat.header);
+        follower.update_commit_index(&mut self.server, heartbeat.leader_commit);
     }
 
     /// Figure 2, Candidates, rule 3, and Followers, rule 2: a request from the leader of the
     /// current term makes a candidate a follower, and postpones the next election.
-    fn follow_leader(&mut self, leader: MemberId, stamp: Stamp) {
-        self.become_follower(self.common.current_term, Some(leader));
-        let common = &mut self.common;
-        let newest = (stamp > self.follower.last_request).then_some(stamp);
-        let elapsed = common.since_last_contact();
-        common.timeouts.follow_leader(newest, elapsed); // Extension
-        common.last_contact = common.now.monotonic;
-        common.reset_election_timer();
+    fn follow_leader(&mut self, leader: MemberId, header: RequestHeader) {
+        self.become_follower(self.server.current_term, Some(leader));
+        let server = &mut self.server;
+        let newest = (header > self.follower.last_request).then_some(header);
+        let elapsed = server.since_last_contact();
+        server.timeouts.follow_leader(newest, elapsed); // Extension
+        server.last_contact = server.now.monotonic;
+        server.reset_election_timer();
     }
 
     /// Figure 2, Followers, rule 1: sends the pending reply, if any. It acknowledges only entries
     /// that are both verified and durable, and is not sent until the term is durable.
     pub(crate) fn acknowledge(&mut self) {
-        let common = &mut self.common;
+        let server = &mut self.server;
         let follower = &mut self.follower;
-        let Some(leader) = common.leader else { return };
-        let matched = common.log.durable().min(follower.verified);
-        let is_about_log = follower.is_reply_due || matched > follower.acknowledged;
-        let is_due = is_about_log || follower.is_heartbeat_reply_due;
-        if !is_due || !common.disk.is_hard_state_durable() {
+        let Some(leader) = server.leader else { return };
+        let matched = server.log.durable_index().min(follower.verified);
+        let reports_match = follower.is_reply_due || matched > follower.acknowledged;
+        let is_due = reports_match || follower.is_heartbeat_reply_due;
+        if !is_due || !server.disk.is_hard_state_durable() {
             return;
         }
-        let outcome = if is_about_log {
+        let outcome = if reports_match {
             AppendOutcome::Matched(matched)
         } else {
             AppendOutcome::Heartbeat
         };
         follower.acknowledged = follower.acknowledged.max(matched);
         (follower.is_reply_due, follower.is_heartbeat_reply_due) = (false, false);
-        let promise = self.promise.extend(common); // Extension
-        common.send(
+        let promise = self.promise.extend(server); // Extension
+        server.send(
             leader,
-            reply(common, follower.last_request, promise, outcome),
+            reply(server, follower.last_request, promise, outcome),
         );
     }
 
@@ -139,16 +147,16 @@ impl Raft {
     /// the acknowledgment is equivalent to an earlier reply that the network delayed. Therefore, if
     /// the acknowledgment causes the entries to be committed, every later leader has them.
     pub(crate) fn prepare_acknowledgement(&mut self) {
-        let common = &mut self.common;
+        let server = &mut self.server;
         let follower = &mut self.follower;
-        let Some(leader) = common.leader else { return };
-        let written = common.log.last().index.min(follower.verified);
-        if common.out.write.is_some() && written > follower.acknowledged {
+        let Some(leader) = server.leader else { return };
+        let written = server.log.last().index.min(follower.verified);
+        if server.out.write.is_some() && written > follower.acknowledged {
             follower.acknowledged = written;
-            let promise = self.promise.extend(common); // Extension
+            let promise = self.promise.extend(server); // Extension
             let outcome = AppendOutcome::Matched(written);
-            let reply = reply(common, follower.last_request, promise, outcome);
-            common.out.acknowledgement = Some(common.message(leader, reply));
+            let reply = reply(server, follower.last_request, promise, outcome);
+            server.out.acknowledgement = Some(server.message(leader, reply));
         }
     }
 }
@@ -158,13 +166,18 @@ impl FollowerState {
     /// later ones, and appends the entries that are not yet in the log.
     ///
     /// Returns the index up to which the log matches the leader's.
-    fn merge_entries(&mut self, common: &mut Common, prev: u64, entries: Arc<[Entry]>) -> u64 {
-        let commit_index = common.commit_index;
-        let log = &mut common.log;
+    fn merge_entries(
+        &mut self,
+        server: &mut Server,
+        prev_log_index: u64,
+        entries: Arc<[Entry]>,
+    ) -> u64 {
+        let commit_index = server.commit_index;
+        let log = &mut server.log;
         let is_known =
             |entry: &&Entry| entry.position.index <= commit_index || log.contains(entry.position);
         let known = entries.iter().take_while(is_known).count();
-        let matched = prev + known as u64;
+        let matched = prev_log_index + known as u64;
         let Some(first_new) = entries.get(known) else {
             return matched;
         };
@@ -187,10 +200,10 @@ impl FollowerState {
 
     /// Figure 2, AppendEntries RPC, step 5: advances the commit index to the leader's, but not past
     /// the last entry that is known to match the leader's log.
-    pub(crate) fn update_commit_index(&mut self, common: &mut Common, leader_commit: u64) {
+    pub(crate) fn update_commit_index(&mut self, server: &mut Server, leader_commit: u64) {
         self.leader_commit = self.leader_commit.max(leader_commit);
         let committed = self.leader_commit.min(self.verified);
-        common.commit_index = common.commit_index.max(committed);
+        server.commit_index = server.commit_index.max(committed);
     }
 
     /// Records that the log matches the leader's up to `index`.
@@ -205,7 +218,7 @@ impl FollowerState {
 
     /// Returns whether this replica has accepted a request from a leader in this term.
     pub(crate) fn has_leader(&self) -> bool {
-        self.last_request > Stamp::default()
+        self.last_request > RequestHeader::default()
     }
 
     pub(crate) fn leader_commit(&self) -> u64 {
@@ -213,28 +226,28 @@ impl FollowerState {
     }
 }
 
-/// Returns the reply to the request with this `stamp`. The other fields are for extensions.
-fn reply(common: &Common, stamp: Stamp, promise: u64, outcome: AppendOutcome) -> Body {
+/// Returns the reply to the request with this header. The other fields are for extensions.
+fn reply(server: &Server, request: RequestHeader, promise: u64, outcome: AppendOutcome) -> Body {
     Body::AppendEntriesReply(AppendEntriesReply {
         outcome,
-        stamp,
+        request,
         promise,
-        is_eligible_to_lead: common.is_eligible_to_lead(),
-        is_slow: common.health.is_slow(),
+        is_eligible_to_lead: server.is_eligible_to_lead(),
+        is_slow: server.health.is_slow(),
     })
 }
 
 /// Returns whether a correct leader of `term` could have sent this request: the entries directly
-/// follow `prev`, their terms neither decrease nor exceed `term`, and all membership entries can be
-/// decoded.
+/// follow `prev_log`, their terms neither decrease nor exceed `term`, and all membership entries
+/// can be decoded.
 fn is_well_formed(request: &AppendEntries, term: u64) -> bool {
-    let mut before = request.prev;
+    let mut previous = request.prev_log;
     request.entries.iter().all(|entry| {
         let position = entry.position;
-        let is_next = Some(position.index) == before.index.checked_add(1);
-        let is_term_possible = before.term <= position.term && position.term <= term;
+        let is_next = Some(position.index) == previous.index.checked_add(1);
+        let is_term_possible = previous.term <= position.term && position.term <= term;
         let is_readable = entry.kind != EntryKind::Membership || entry.membership().is_some();
-        before = position;
+        previous = position;
         is_next && is_term_possible && is_readable
     })
 }

@@ -12,8 +12,10 @@ use crate::extensions::lost_data::{self, Acknowledged};
 use crate::extensions::priority::Priorities;
 use crate::extensions::timeouts::{LateEntries, Link};
 use crate::extensions::witness::{self, Compaction};
-use crate::figure2::server::{Common, ServerState};
-use crate::message::{AppendEntries, AppendEntriesReply, AppendOutcome, Body, Heartbeat, Stamp};
+use crate::figure2::server::{Server, ServerState};
+use crate::message::{
+    AppendEntries, AppendEntriesReply, AppendOutcome, Body, Heartbeat, RequestHeader,
+};
 use crate::thesis::catch_up::Round;
 use crate::thesis::membership::Probes;
 use crate::thesis::pipeline::Pipeline;
@@ -65,17 +67,17 @@ pub(crate) struct Progress {
 impl Raft {
     /// Handles a client's proposal. Only the leader appends it to the log.
     pub(crate) fn propose(&mut self, number: u64, proposal: Proposal) {
-        let common = &mut self.common;
-        let outcome = if witness::rejects(common, &proposal) {
+        let server = &mut self.server;
+        let outcome = if witness::rejects(server, &proposal) {
             Err(Rejection::Witness) // Extension
         } else if let ServerState::Leader(leader) = &mut self.state {
-            let owner = (common.config.id, common.config.process);
-            leader.accept_proposal(common, owner, number, proposal)
+            let owner = (server.config.id, server.config.process);
+            leader.accept_proposal(server, owner, number, proposal)
         } else {
             self.forward(number, proposal) // Thesis §6.2
         };
         if let Err(rejection) = outcome {
-            self.common.out.rejected.push((number, rejection));
+            self.server.out.rejected.push((number, rejection));
         }
     }
 }
@@ -83,30 +85,30 @@ impl Raft {
 impl Leader {
     /// Starts the term with an entry that has no command, because entries from earlier terms can
     /// only be committed together with an entry from the current term (Raft §8).
-    pub(crate) fn new(common: &mut Common) -> Self {
-        let last = common.log.last().index;
+    pub(crate) fn new(server: &mut Server) -> Self {
+        let last = server.log.last().index;
         let progress = Progress {
             commit_notice: CommitNotice::awaiting(last + 1), // Thesis §6.2
-            ..Progress::new(last, Link::with_estimate(common))
+            ..Progress::new(last, Link::with_estimate(server))
         };
-        let ids = common.membership().ids();
-        let others = ids.filter(|id| *id != common.config.id);
+        let ids = server.membership().ids();
+        let others = ids.filter(|id| *id != server.config.id);
         let mut leader = Self {
             peers: others.map(|id| (id, progress.clone())).collect(),
             term_start: last + 1,
-            proposals: Proposals::new(common),
+            proposals: Proposals::new(server),
             transfer: Transfer::default(),
             probes: Probes::default(),
-            stalls: StallDetector::new(common),
-            priorities: Priorities::new(common),
+            stalls: StallDetector::new(server),
+            priorities: Priorities::new(server),
             late_entries: LateEntries::default(),
         };
-        if common.membership().version > 1 {
-            leader.append(common, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
+        if server.membership().version > 1 {
+            leader.append(server, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
         } else {
             // The first leader repeats the first membership, so that later members find it.
-            let first = common.membership().next_version();
-            leader.append_membership(common, 0, &first);
+            let first = server.membership().next_version();
+            leader.append_membership(server, 0, &first);
         }
         leader
     }
@@ -116,75 +118,75 @@ impl Leader {
     ///
     /// Heartbeats also repair losses. If the last entries that were sent have not arrived, the
     /// follower rejects the heartbeat, and the leader sends them again.
-    pub(crate) fn handle_heartbeat_timeout(&mut self, common: &mut Common) {
+    pub(crate) fn handle_heartbeat_timeout(&mut self, server: &mut Server) {
         for (&to, peer) in &mut self.peers {
-            if peer.postpone_heartbeat(common) {
+            if peer.postpone_heartbeat(server) {
                 continue; // Thesis §10.2.2: recent entries have served as the heartbeat.
             }
-            peer.send_append_entries(common, to, Arc::default());
+            peer.send_append_entries(server, to, Arc::default());
             // Extension: on a slow link, entries in flight can delay that request by more than an
             // election timeout, so also send a message that can overtake them.
             if peer.is_in_flight() {
-                peer.send_heartbeat(common, to);
+                peer.send_heartbeat(server, to);
             }
         }
-        common.schedule_heartbeat();
+        server.schedule_heartbeat();
     }
 
     /// Figure 2, Leaders, rule 2: appends a client's command to the log. The client gets its
-    /// response when the entry with its proposal `number` is applied (`Common::apply_committed`).
+    /// response when the entry with its proposal `number` is applied (`Server::apply_committed`).
     /// `owner` identifies the replica and the process that chose the number.
     pub(crate) fn accept_proposal(
         &mut self,
-        common: &mut Common,
+        server: &mut Server,
         owner: (MemberId, u64),
         number: u64,
         proposal: Proposal,
     ) -> Result<(), Rejection> {
-        if !self.admit_proposal(common, owner, number, &proposal)? {
+        if !self.admit_proposal(server, owner, number, &proposal)? {
             return Ok(()); // Thesis §6.2: the proposal is a duplicate.
         }
         if proposal.kind == EntryKind::Membership {
-            self.propose_changes(common, number, proposal.payload)?; // Raft §6
+            self.propose_changes(server, number, proposal.payload)?; // Raft §6
         } else {
-            self.append(common, number, proposal);
+            self.append(server, number, proposal);
         }
         self.proposals.record_accepted(number);
         Ok(())
     }
 
     /// Appends an entry with the current term. A leader never overwrites or deletes its entries.
-    pub(crate) fn append(&mut self, common: &mut Common, number: u64, proposal: Proposal) {
+    pub(crate) fn append(&mut self, server: &mut Server, number: u64, proposal: Proposal) {
         let entry = Entry {
-            position: LogId::new(common.log.last().index + 1, common.current_term),
+            position: LogId::new(server.log.last().index + 1, server.current_term),
             proposal: number,
             kind: proposal.kind,
-            time: common.log.next_time(common.now.wall),
+            time: server.log.next_time(server.now.wall),
             checksum: proposal.checksum,
             payload: proposal.payload,
         };
         self.proposals.record_append(&entry);
-        common.log.append(entry);
+        server.log.append(entry);
     }
 
     /// Figure 2, Leaders, rule 3: sends each follower the entries from its `next_index` on.
     ///
     /// `may_send` allows one request at a time until the logs match, and then a limited number of
     /// requests in flight (thesis §10.2.2).
-    pub(crate) fn replicate(&mut self, common: &mut Common) {
-        let last = common.log.last().index;
-        let max_bytes = common.config.max_message_bytes;
+    pub(crate) fn replicate(&mut self, server: &mut Server) {
+        let last = server.log.last().index;
+        let max_bytes = server.config.max_message_bytes;
         for (&to, peer) in &mut self.peers {
-            while last >= peer.next_index && peer.may_send(common) {
-                match common.log.cached(peer.next_index, max_bytes) {
-                    Some(entries) => peer.send_entries(common, to, entries),
+            while last >= peer.next_index && peer.may_send(server) {
+                match server.log.cached(peer.next_index, max_bytes) {
+                    Some(entries) => peer.send_entries(server, to, entries),
                     // The entries are only on the disk, or a snapshot has replaced them (Raft §7).
-                    None => peer.fetch_entries(common, to),
+                    None => peer.fetch_entries(server, to),
                 }
             }
             let notice = &mut peer.commit_notice;
-            if notice.poll(common, peer.match_index, &self.transfer) {
-                peer.send_append_entries(common, to, Arc::default()); // Thesis §6.2
+            if notice.poll(server, peer.match_index, &self.transfer) {
+                peer.send_append_entries(server, to, Arc::default()); // Thesis §6.2
             }
         }
     }
@@ -192,7 +194,7 @@ impl Leader {
     /// Figure 2, Leaders, rule 3: handles the reply to an AppendEntries or a heartbeat.
     pub(crate) fn handle_append_entries_reply(
         &mut self,
-        common: &mut Common,
+        server: &mut Server,
         from: MemberId,
         reply: AppendEntriesReply,
     ) {
@@ -200,33 +202,36 @@ impl Leader {
             return;
         };
         // Thesis and extensions.
-        let sent = reply.stamp.sent.min(common.now.monotonic);
-        peer.read_round = peer.read_round.max(reply.stamp.round);
-        peer.link.record_reply(common, sent);
+        let sent_at = reply.request.sent_at.min(server.now.monotonic);
+        peer.read_round = peer.read_round.max(reply.request.read_round);
+        peer.link.record_reply(server, sent_at);
         peer.health.record_reply(&reply);
-        peer.lease.extend(common, sent, reply.promise);
+        peer.lease.extend(server, sent_at, reply.promise);
 
         match reply.outcome {
-            AppendOutcome::Matched(index) => self.handle_success(common, from, index, sent),
-            AppendOutcome::Rejected { prev, hint } => {
-                peer.handle_rejection(common, from, reply.stamp, prev, hint);
+            AppendOutcome::Matched(index) => self.handle_success(server, from, index, sent_at),
+            AppendOutcome::Rejected {
+                prev_log_index,
+                hint,
+            } => {
+                peer.handle_rejection(server, from, reply.request, prev_log_index, hint);
             }
             AppendOutcome::Heartbeat => {}
         }
-        self.confirm_reads(common); // Thesis §6.4
-        self.continue_transfer(common); // Thesis §3.10
+        self.confirm_reads(server); // Thesis §6.4
+        self.continue_transfer(server); // Thesis §3.10
     }
 
     /// Figure 2, Leaders, rule 3: updates `match_index` and `next_index`, because the follower's
     /// log matches the leader's and is durable up to `index`.
-    fn handle_success(&mut self, common: &mut Common, from: MemberId, index: u64, sent: u64) {
+    fn handle_success(&mut self, server: &mut Server, from: MemberId, index: u64, sent_at: u64) {
         let Some(peer) = self.peers.get_mut(&from) else {
             return;
         };
-        if index > common.log.last().index {
+        if index > server.log.last().index {
             // Extension: the follower has committed entries that the leader lacks. A request with
             // the leader's last entry lets it detect that.
-            peer.next_index = common.log.last().index + 1;
+            peer.next_index = server.log.last().index + 1;
             return peer.pipeline.become_probe();
         }
         let previous = peer.match_index;
@@ -234,27 +239,27 @@ impl Leader {
         peer.next_index = peer.next_index.max(peer.match_index + 1);
 
         if previous == 0 && index > 0 {
-            common.report(RaftEvent::FollowerMatched(from.replica));
+            server.report(RaftEvent::FollowerMatched(from.replica));
         }
-        peer.advance_pipeline(common, previous, sent); // Thesis §10.2.2
+        peer.advance_pipeline(server, previous, sent_at); // Thesis §10.2.2
         peer.acknowledged.record(index, self.term_start); // Extension
-        if index > common.commit_index {
-            self.commit(common);
+        if index > server.commit_index {
+            self.commit(server);
         }
-        self.continue_promotions(common, previous + 1..=index); // Thesis §4.2.1
+        self.continue_promotions(server, previous + 1..=index); // Thesis §4.2.1
     }
 
     /// Figure 2, Leaders, rule 4: advances the commit index to the highest index `n` that is
     /// durable on a majority, if that entry is from the current term (Raft §5.4.2 and Figure 8).
-    pub(crate) fn commit(&mut self, common: &mut Common) {
-        let durable = common.log.durable();
-        let n = reached_by_quorum(common, &self.peers, durable, |peer| peer.match_index);
-        let is_of_this_term = common.log.term_at(n) == Some(common.current_term);
-        if n > common.commit_index && is_of_this_term {
-            self.proposals.record_commit(common, n); // Extension
-            self.stalls.record_commit(common); // Extension
-            common.commit_index = n;
-            self.continue_change(common); // Raft §6
+    pub(crate) fn commit(&mut self, server: &mut Server) {
+        let durable = server.log.durable_index();
+        let n = reached_by_quorum(server, &self.peers, durable, |peer| peer.match_index);
+        let is_current_term = server.log.term_at(n) == Some(server.current_term);
+        if n > server.commit_index && is_current_term {
+            self.proposals.record_commit(server, n); // Extension
+            self.stalls.record_commit(server); // Extension
+            server.commit_index = n;
+            self.continue_change(server); // Raft §6
         }
     }
 }
@@ -272,97 +277,96 @@ impl Progress {
     }
 
     /// Figure 2, Leaders, rule 3: decrements `next_index`, because the follower's log does not
-    /// contain the entry at `prev`. [`Leader::replicate`] then retries.
+    /// contain the entry at `prev_log_index`. [`Leader::replicate`] then retries.
     fn handle_rejection(
         &mut self,
-        common: &mut Common,
+        server: &mut Server,
         from: MemberId,
-        request: Stamp,
-        prev: u64,
+        request: RequestHeader,
+        prev_log_index: u64,
         hint: LogId,
     ) {
         // Extension: the follower has lost entries if it rejects one after acknowledging it. An
         // earlier request proves nothing, because its reply may have been delayed.
-        let sent = request.sent.min(common.now.monotonic);
-        if prev <= self.match_index && sent > self.link.progress_at() {
+        let sent_at = request.sent_at.min(server.now.monotonic);
+        if prev_log_index <= self.match_index && sent_at > self.link.progress_at() {
             self.match_index = 0;
         }
-        if prev <= self.match_index || !self.restart_pipeline(common, request.number) {
+        if prev_log_index <= self.match_index || !self.restart_pipeline(server, request.rpc_id) {
             return; // The rejection is outdated.
         }
         // Instead of one entry, skip those that the follower's hint rules out (end of Raft §5.3).
-        let conflict = common.log.find_conflict_by_term(hint).index;
-        self.next_index = prev.min(conflict + 1).max(self.match_index + 1);
-        lost_data::report_loss(common, from, self, hint); // Extension
+        let conflict = server.log.find_conflict_by_term(hint).index;
+        self.next_index = prev_log_index.min(conflict + 1).max(self.match_index + 1);
+        lost_data::report_loss(server, from, self, hint); // Extension
     }
 
     /// Sends the `entries` that begin at `next_index`.
     pub(crate) fn send_entries(
         &mut self,
-        common: &mut Common,
+        server: &mut Server,
         to: MemberId,
         entries: Arc<[Entry]>,
     ) {
         let bytes = entries.iter().map(Entry::bytes).sum();
         let last = self.next_index - 1 + entries.len() as u64;
-        self.send_append_entries(common, to, entries);
+        self.send_append_entries(server, to, entries);
         // Thesis §10.2.2: once the logs match, `next_index` advances without waiting for the reply.
-        self.record_sent(common, last, bytes);
+        self.record_sent(server, last, bytes);
     }
 
     /// Figure 2, AppendEntries RPC: sends a request.
-    fn send_append_entries(&mut self, common: &mut Common, to: MemberId, entries: Arc<[Entry]>) {
+    fn send_append_entries(&mut self, server: &mut Server, to: MemberId, entries: Arc<[Entry]>) {
         let request = AppendEntries {
-            // `prevLogIndex` and `prevLogTerm`
-            prev: common.log.position_at(self.next_index - 1),
+            prev_log: server.log.position_at(self.next_index - 1),
             entries,
-            committed: common.commit_index, // `leaderCommit`
+            leader_commit: server.commit_index,
             // Thesis and extensions.
-            stamp: self.link.next_stamp(common),
+            header: self.link.next_header(server),
             compact_to: self.compaction.index(),
-            time: common.now.wall,
+            time: server.now.wall,
             acknowledged: self.acknowledged.index(),
         };
         self.commit_notice.record_sent(&request);
         self.pipeline.record_request(&request);
-        common.send(to, Body::AppendEntries(request));
+        server.send(to, Body::AppendEntries(request));
     }
 
     /// Extension: sends a [`Heartbeat`] message, which has no consistency check, and may therefore
     /// overtake entries.
-    pub(crate) fn send_heartbeat(&self, common: &mut Common, to: MemberId) {
+    pub(crate) fn send_heartbeat(&self, server: &mut Server, to: MemberId) {
         let heartbeat = Heartbeat {
-            committed: common.commit_index,
-            stamp: self.link.next_stamp(common),
+            leader_commit: server.commit_index,
+            header: self.link.next_header(server),
         };
-        common.send(to, Body::Heartbeat(heartbeat));
+        server.send(to, Body::Heartbeat(heartbeat));
     }
 }
 
 /// Returns the highest value that a majority of the voters has reached. `own` is the leader's
-/// value, and `of` returns the value of a follower.
+/// value, and `value_of` returns the value of a follower.
 pub(crate) fn reached_by_quorum(
-    common: &Common,
+    server: &Server,
     peers: &Peers,
     own: u64,
-    of: impl Fn(&Progress) -> u64,
+    value_of: impl Fn(&Progress) -> u64,
 ) -> u64 {
-    let members = common.membership();
-    members.reached_by_quorum(member_value(common, peers, own, of))
+    let members = server.membership();
+    members.reached_by_quorum(member_value(server, peers, own, value_of))
 }
 
 /// Returns a function that maps each member to its value.
 pub(crate) fn member_value(
-    common: &Common,
+    server: &Server,
     peers: &Peers,
     own: u64,
-    of: impl Fn(&Progress) -> u64,
+    value_of: impl Fn(&Progress) -> u64,
 ) -> impl Fn(MemberId) -> u64 {
     move |id| {
-        if id == common.config.id {
+        if id == server.config.id {
             own
         } else {
-            peers.get(&id).map_or(0, &of)
+            peers.get(&id).map_or(0, &value_of)
         }
     }
 }

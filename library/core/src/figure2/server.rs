@@ -4,17 +4,17 @@
 //! with "Figure 2" mark the paper's rules, which are numbered in the order of its bullets. Calls
 //! that are marked "Thesis" or "Extension" add to basic Raft, and you need not follow them.
 //!
-//! A [`Raft`] is one server. It consists of [`Common`], a [`ServerState`], a [`FollowerState`] and
-//! the state of some extensions. The code differs from the paper in these ways:
+//! A [`Raft`] consists of a [`Server`], its [`ServerState`], a [`FollowerState`] and the state of
+//! some extensions. The code differs from the paper in these ways:
 //!
 //! - A server is a *replica*, and a [`MemberId`] identifies it. A configuration is a *membership*,
 //!   its voting members are *voters*, and a majority of them is a *quorum*.
 //! - A `LogId` is the position of an entry. Positions are ordered by term, and then by index.
 //! - An RPC is two messages, a request and a reply. The sender's id and term are in the envelope
 //!   ([`Message`]), which stands for the arguments `term`, `leaderId` and `candidateId`. A reply
-//!   repeats the *stamp* of its request, which includes a sequence number and the send time.
+//!   repeats the id and the send time of its request.
 //! - There is no I/O. A function adds messages, disk writes and entries to apply to
-//!   [`Common::out`], and the caller reports later that a write is *durable* or that entries are
+//!   [`Server::out`], and the caller reports later that a write is *durable* or that entries are
 //!   applied. The *hard state* is the persistent state other than the log.
 //!
 //! `raft.rs` starts the election timer at startup, and calls the `handle_` functions when a message
@@ -56,9 +56,9 @@ pub(crate) enum ServerState {
     Leader(Leader),
 }
 
-/// The state that followers, candidates and leaders have in common.
+/// Figure 2, State: what all servers have, whether they are followers, candidates or leaders.
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Common {
+pub(crate) struct Server {
     // Figure 2, persistent state on all servers. See `Raft::persist`.
     /// The latest term that this replica has seen.
     pub(crate) current_term: u64,
@@ -88,6 +88,9 @@ pub(crate) struct Common {
     pub(crate) now: Now,
     pub(crate) random: Random,
     pub(crate) disk: Disk,
+    /// The id of the most recent request. It starts at a random value, so that replies to an
+    /// earlier process do not match.
+    last_rpc_id: u64,
     pub(crate) outbox: Outbox,
     pub(crate) out: Outputs,
     /// The last index of each batch that the state machine is applying. Invariant: increasing, and
@@ -104,36 +107,36 @@ impl Raft {
     /// Figure 2, State: starts a write if the term, the vote or the log has changed.
     ///
     /// The replica does not wait for the disk. Instead, it holds back each reply until the state
-    /// that the reply depends on is durable: see [`Common::send_once_durable`] for votes, and
+    /// that the reply depends on is durable: see [`Server::send_once_durable`] for votes, and
     /// [`acknowledge`](Self::acknowledge) for entries. A rejection of entries promises nothing, so
     /// it is sent immediately.
     pub(crate) fn persist(&mut self) {
-        let common = &mut self.common;
-        if !common.disk.has_unwritten() && !common.log.has_unwritten() {
+        let server = &mut self.server;
+        if !server.disk.has_unwritten() && !server.log.has_unwritten() {
             return;
         }
-        let (number, base) = common.disk.begin_write(common.now.monotonic);
-        common.out.write = Some(Write {
-            number,
+        let (id, base) = server.disk.begin_write(server.now.monotonic);
+        server.out.write = Some(Write {
+            id,
             hard_state: HardState {
-                term: common.current_term,
-                vote: common.voted_for,
-                committed: common.commit_index,
+                current_term: server.current_term,
+                voted_for: server.voted_for,
+                commit_index: server.commit_index,
                 ..self.lost_data.hard_state() // Extension
             },
             base,
-            entries: common.log.take_unwritten(number),
+            entries: server.log.take_unwritten(id),
         });
     }
 
     /// Continues the work that was waiting for the writes up to `write` to become durable.
     pub(crate) fn handle_synced(&mut self, write: u64) {
-        let common = &mut self.common;
-        common.disk.synced(write, common.now.monotonic);
-        common.log.synced(write);
-        let replies = common.outbox.release(write, common.current_term);
-        common.out.messages.extend(replies);
-        self.lost_data.report_divergence(common); // Extension
+        let server = &mut self.server;
+        server.disk.synced(write, server.now.monotonic);
+        server.log.synced(write);
+        let replies = server.outbox.release(write, server.current_term);
+        server.out.messages.extend(replies);
+        self.lost_data.report_divergence(server); // Extension
         self.count_own_vote();
         self.if_leader(Leader::commit);
     }
@@ -146,7 +149,7 @@ impl Raft {
         match message.body {
             // A vote request has its own term checks, because it may have to be ignored.
             Body::RequestVote(request) => self.handle_request_vote(from, term, request),
-            body if term < self.common.current_term => self.reject_stale_term(from, &body),
+            body if term < self.server.current_term => self.reject_stale_term(from, &body),
             _ => {
                 if self.adopt_term(from, term, message.body.is_from_leader()) {
                     self.dispatch(message);
@@ -158,17 +161,17 @@ impl Raft {
     /// Figure 2, All Servers, rule 2: a replica that sees a higher term adopts it and becomes a
     /// follower. Returns `false` if the message must be ignored.
     pub(crate) fn adopt_term(&mut self, from: MemberId, term: u64, is_from_leader: bool) -> bool {
-        if term <= self.common.current_term {
+        if term <= self.server.current_term {
             return true;
         }
-        self.if_leader(|leader, common| leader.report_higher_term(common, from));
+        self.if_leader(|leader, server| leader.report_higher_term(server, from));
         // Extension: a forged message could exhaust all terms, so a replica catches up with a
         // distant term in steps. A new replica adopts the term of its first leader at once.
-        let is_first = self.common.current_term == 0 && is_from_leader && term < PLAUSIBLE_MAX;
-        if self.common.is_distant(term) && !is_first {
-            self.become_follower(self.common.current_term + TERM_STEP_MAX, None);
+        let is_first = self.server.current_term == 0 && is_from_leader && term < PLAUSIBLE_MAX;
+        if self.server.is_distant(term) && !is_first {
+            self.become_follower(self.server.current_term + TERM_STEP_MAX, None);
             let event = RaftEvent::Ignored(from.replica, IgnoreReason::DistantTerm);
-            self.common.report(event);
+            self.server.report(event);
             return false;
         }
         self.become_follower(term, None);
@@ -177,27 +180,27 @@ impl Raft {
 
     /// Becomes a follower of `leader` in `term`, which may be the current term.
     pub(crate) fn become_follower(&mut self, term: u64, leader: Option<MemberId>) {
-        let common = &mut self.common;
-        assert!(term >= common.current_term, "the term must not decrease");
-        if term > common.current_term {
-            (common.current_term, common.voted_for) = (term, None);
-            common.disk.save_hard_state();
+        let server = &mut self.server;
+        assert!(term >= server.current_term, "the term must not decrease");
+        if term > server.current_term {
+            (server.current_term, server.voted_for) = (term, None);
+            server.disk.save_hard_state();
             self.follower = FollowerState::default();
-            common.timeouts.record_new_term(); // Extension
+            server.timeouts.record_new_term(); // Extension
         }
-        if common.leader != leader {
-            common.leader = leader;
-            common.reads.restart(); // Thesis §6.4
+        if server.leader != leader {
+            server.leader = leader;
+            server.reads.restart(); // Thesis §6.4
         }
         let previous = mem::replace(&mut self.state, ServerState::Follower);
         if !matches!(previous, ServerState::Follower) {
-            common.heartbeat_timer.stop();
-            common.reset_election_timer();
+            server.heartbeat_timer.stop();
+            server.reset_election_timer();
         }
     }
 }
 
-impl Common {
+impl Server {
     /// Creates the state at startup. On the first start, the term is zero, there is no vote, and
     /// the log is empty.
     pub(crate) fn new(config: Config, restored: Restored, now: Now) -> Self {
@@ -208,10 +211,10 @@ impl Common {
         let snapshot = log.base().index;
         let last = log.last().index;
         Self {
-            current_term: hard_state.term,
-            voted_for: hard_state.vote,
+            current_term: hard_state.current_term,
+            voted_for: hard_state.voted_for,
             log,
-            commit_index: hard_state.committed.clamp(snapshot, last),
+            commit_index: hard_state.commit_index.clamp(snapshot, last),
             last_applied: snapshot,
             leader: None,
             last_contact: now.monotonic,
@@ -220,7 +223,8 @@ impl Common {
             now,
             random: Random::new(&config),
             disk: Disk::default(),
-            outbox: Outbox::new(config.first_number()),
+            last_rpc_id: config.first_rpc_id(),
+            outbox: Outbox::default(),
             out: Outputs::default(),
             applying: VecDeque::new(),
             reads: Reads::default(),
@@ -237,7 +241,7 @@ impl Common {
     /// (Figure 2, Leaders, rule 2).
     pub(crate) fn apply_committed(&mut self) {
         let first = self.applying.back().unwrap_or(&self.last_applied) + 1;
-        let last = self.commit_index.min(self.log.durable());
+        let last = self.commit_index.min(self.log.durable_index());
         if self.config.witness {
             self.last_applied = last; // Extension: a witness has no state machine.
         } else if first <= last && self.applying.len() < APPLYING_MAX && self.out.install.is_none()
@@ -263,7 +267,7 @@ impl Common {
     pub(crate) fn send_once_durable(&mut self, to: MemberId, body: Body) {
         let message = self.message(to, body);
         match self.disk.pending_hard_state() {
-            Some(write) => self.outbox.hold(write, message),
+            Some(write) => self.outbox.defer(write, message),
             None => self.out.messages.push(message),
         }
     }
@@ -284,6 +288,12 @@ impl Common {
             term: self.current_term,
             body,
         })
+    }
+
+    /// Returns the id for a new request, by which its reply is recognized.
+    pub(crate) fn next_rpc_id(&mut self) -> u64 {
+        self.last_rpc_id += 1;
+        self.last_rpc_id
     }
 
     /// Emits an event for logging and monitoring.

@@ -43,7 +43,7 @@ fn with(terms: &[u64]) -> Log {
 struct Model {
     base: LogId,
     entries: Vec<(u64, Entry)>,
-    names: u64,
+    last_id: u64,
     writes: Vec<(u64, Vec<u64>)>,
     taken: Vec<u64>,
     durable: Vec<u64>,
@@ -62,7 +62,7 @@ impl Model {
     }
 
     fn durable(&self) -> u64 {
-        let is_durable = |(name, _): &&(u64, Entry)| self.durable.contains(name);
+        let is_durable = |(id, _): &&(u64, Entry)| self.durable.contains(id);
         self.base.index + self.entries.iter().take_while(is_durable).count() as u64
     }
 
@@ -75,8 +75,8 @@ impl Model {
     }
 
     fn append(&mut self, entry: Entry) {
-        self.names += 1;
-        self.entries.push((self.names, entry));
+        self.last_id += 1;
+        self.entries.push((self.last_id, entry));
     }
 
     fn truncate(&mut self, index: u64) {
@@ -93,27 +93,27 @@ impl Model {
         self.base = base;
     }
 
-    fn take_unwritten(&mut self, number: u64) -> Vec<Entry> {
-        let is_new = |(name, _): &&(u64, Entry)| !self.taken.contains(name);
+    fn take_unwritten(&mut self, write_id: u64) -> Vec<Entry> {
+        let is_new = |(id, _): &&(u64, Entry)| !self.taken.contains(id);
         let new: Vec<(u64, Entry)> = self.entries.iter().filter(is_new).cloned().collect();
-        let names: Vec<u64> = new.iter().map(|(name, _)| *name).collect();
-        self.taken.extend(&names);
-        self.writes.push((number, names));
+        let ids: Vec<u64> = new.iter().map(|(id, _)| *id).collect();
+        self.taken.extend(&ids);
+        self.writes.push((write_id, ids));
         new.into_iter().map(|(_, entry)| entry).collect()
     }
 
-    fn flushed(&mut self, number: u64) {
-        for (write, names) in &self.writes {
-            if *write <= number {
-                self.durable.extend(names);
+    fn synced(&mut self, write_id: u64) {
+        for (write, ids) in &self.writes {
+            if *write <= write_id {
+                self.durable.extend(ids);
             }
         }
-        self.writes.retain(|(write, _)| *write > number);
+        self.writes.retain(|(write, _)| *write > write_id);
     }
 
     fn entries(&self, first: u64, last: u64, max_bytes: usize) -> Vec<Entry> {
         let mut bytes = 0;
-        let mut wanted = Vec::new();
+        let mut expected = Vec::new();
         for (_, entry) in &self.entries {
             let index = entry.position.index;
             if index < first || index > last {
@@ -123,9 +123,9 @@ impl Model {
             if index != first && bytes > max_bytes {
                 break;
             }
-            wanted.push(entry.clone());
+            expected.push(entry.clone());
         }
-        wanted
+        expected
     }
 }
 
@@ -134,7 +134,7 @@ struct Pair {
     log: Log,
     model: Model,
     random: Random,
-    number: u64,
+    last_write: u64,
 }
 
 impl Pair {
@@ -176,19 +176,19 @@ impl Pair {
                 self.model.begin_at(LogId::new(index, term));
             }
             6 | 7 if self.log.has_unwritten() => {
-                self.number += 1;
-                let written = self.log.take_unwritten(self.number);
-                assert_eq!(*written, self.model.take_unwritten(self.number));
+                self.last_write += 1;
+                let written = self.log.take_unwritten(self.last_write);
+                assert_eq!(*written, self.model.take_unwritten(self.last_write));
             }
             8 => {
-                let number = self.random.below(self.number + 1);
-                self.log.synced(number);
-                self.model.flushed(number);
+                let write_id = self.random.below(self.last_write + 1);
+                self.log.synced(write_id);
+                self.model.synced(write_id);
             }
             _ => {
                 let bytes = self.random.below(400);
-                let settled = self.random.below(last.index + 1);
-                self.log.shrink_cache(bytes as usize, settled);
+                let commit_index = self.random.below(last.index + 1);
+                self.log.shrink_cache(bytes as usize, commit_index);
             }
         }
     }
@@ -198,7 +198,7 @@ impl Pair {
         let last = self.model.last();
         assert_eq!(self.log.base(), base);
         assert_eq!(self.log.last(), last);
-        assert_eq!(self.log.durable(), self.model.durable(), "durable");
+        assert_eq!(self.log.durable_index(), self.model.durable(), "durable");
         for index in 0..last.index + 2 {
             let term = self.model.at(index).map(|at| at.term);
             assert_eq!(self.log.term_at(index), term, "term at {index}");
@@ -216,7 +216,7 @@ impl Pair {
 
     fn compare_cached(&mut self, begin: u64, end: u64) {
         assert!(
-            self.log.cached_from() <= self.log.durable() + 1,
+            self.log.cached_from() <= self.log.durable_index() + 1,
             "entries that are not durable must be cached"
         );
         let first = self.between(begin, end + 1);
@@ -225,9 +225,9 @@ impl Pair {
         let cached = self.log.cached(first, max_bytes);
         assert_eq!(cached.is_some(), first >= self.log.cached_from());
         if let Some(cached) = cached {
-            let wanted = self.model.entries(first, end, max_bytes);
+            let expected = self.model.entries(first, end, max_bytes);
             assert_eq!(
-                *cached, wanted,
+                *cached, expected,
                 "entries from {first}, limited to {max_bytes} bytes"
             );
         }
@@ -245,7 +245,7 @@ fn log_matches_reference_model() {
             log: empty(),
             model: Model::default(),
             random: Random(seed),
-            number: 0,
+            last_write: 0,
         };
         for _ in 0..120 {
             pair.act();
@@ -263,12 +263,12 @@ fn sync_of_overwritten_entries_is_ignored() {
     log.take_unwritten(2);
     log.synced(1);
     assert_eq!(
-        log.durable(),
+        log.durable_index(),
         1,
         "entries 2 and 3 of the first write were removed"
     );
     log.synced(2);
-    assert_eq!(log.durable(), 2);
+    assert_eq!(log.durable_index(), 2);
 }
 
 #[test]
@@ -279,7 +279,11 @@ fn conflicting_snapshot_invalidates_pending_writes() {
     assert_eq!(log.last(), LogId::new(2, 3));
     log.append(entry(3, 3, 0));
     log.synced(1);
-    assert_eq!(log.durable(), 2, "the write contained a different entry 3");
+    assert_eq!(
+        log.durable_index(),
+        2,
+        "the write contained a different entry 3"
+    );
 }
 
 #[test]
@@ -386,7 +390,7 @@ fn syncs_can_be_reported_in_any_order() {
     log.take_unwritten(3);
     for (write, durable) in [(2, 2), (1, 2), (3, 3), (2, 3)] {
         log.synced(write);
-        assert_eq!(log.durable(), durable, "after write {write}");
+        assert_eq!(log.durable_index(), durable, "after write {write}");
     }
 }
 

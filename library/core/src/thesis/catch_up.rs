@@ -6,7 +6,7 @@
 
 use crate::MemberId;
 use crate::figure2::leader::{Peers, Progress};
-use crate::figure2::server::Common;
+use crate::figure2::server::Server;
 
 /// The current round of one follower.
 #[derive(Clone, Copy, Debug, Default, Hash)]
@@ -34,14 +34,14 @@ impl Round {
 }
 
 /// Starts the next round for each follower whose round is complete or has timed out.
-pub(crate) fn advance_rounds(common: &Common, peers: &mut Peers) {
-    let now = common.now.monotonic;
+pub(crate) fn advance_rounds(server: &Server, peers: &mut Peers) {
+    let now = server.now.monotonic;
     for peer in peers.values_mut() {
         let is_complete = peer.match_index >= peer.catch_up.target;
         if is_complete || now >= peer.catch_up.deadline {
             peer.catch_up = Round {
-                target: common.log.last().index,
-                deadline: now + peer.link.timeout(common),
+                target: server.log.last().index,
+                deadline: now + peer.link.timeout(server),
                 completed: is_complete.then_some(peer.catch_up.target),
             };
         }
@@ -50,14 +50,14 @@ pub(crate) fn advance_rounds(common: &Common, peers: &mut Peers) {
 
 impl Progress {
     /// Returns whether the follower is in contact, and has completed this or the previous round.
-    pub(crate) fn is_caught_up(&self, common: &Common) -> bool {
+    pub(crate) fn is_caught_up(&self, server: &Server) -> bool {
         let required = self.catch_up.completed.unwrap_or(self.catch_up.target);
-        self.match_index >= required && self.link.is_in_contact(common)
+        self.match_index >= required && self.link.is_in_contact(server)
     }
 }
 
 /// Returns whether a member has caught up, and has persisted all entries up to `index`.
-pub(crate) fn has_caught_up(common: &Common, peers: &Peers, id: MemberId, index: u64) -> bool {
-    let is_ready = |peer: &Progress| peer.is_caught_up(common) && peer.match_index >= index;
-    id == common.config.id || peers.get(&id).is_some_and(is_ready)
+pub(crate) fn has_caught_up(server: &Server, peers: &Peers, id: MemberId, index: u64) -> bool {
+    let is_ready = |peer: &Progress| peer.is_caught_up(server) && peer.match_index >= index;
+    id == server.config.id || peers.get(&id).is_some_and(is_ready)
 }

@@ -3,7 +3,7 @@
 
 use crate::extensions::timeouts;
 use crate::figure2::leader::{Leader, reached_by_quorum};
-use crate::figure2::server::{Common, ServerState};
+use crate::figure2::server::{Server, ServerState};
 use crate::{Raft, RaftEvent, StepDown};
 
 impl Raft {
@@ -12,38 +12,38 @@ impl Raft {
         let ServerState::Leader(leader) = &mut self.state else {
             return;
         };
-        let common = &mut self.common;
+        let server = &mut self.server;
         let peers = &leader.peers;
-        let now = common.now.monotonic;
-        common.last_contact =
-            reached_by_quorum(common, peers, now, |peer| peer.link.confirmed_at());
-        let estimate = timeouts::estimate_for_quorum(common, peers);
+        let now = server.now.monotonic;
+        server.last_contact =
+            reached_by_quorum(server, peers, now, |peer| peer.link.confirmed_at());
+        let estimate = timeouts::estimate_for_quorum(server, peers);
         if let Some(estimate) = estimate {
-            common.timeouts.set_estimate(estimate);
+            server.timeouts.set_estimate(estimate);
         }
-        let stall = leader.stalls.check(common, peers, leader.term_start);
+        let stall = leader.stalls.check(server, peers, leader.term_start);
         let reason = match stall {
-            _ if leader.has_left(common) => StepDown::NotAVoter,
+            _ if leader.has_left(server) => StepDown::NotAVoter,
             _ if self.timing.is_in_grace_period(now) => return,
             _ if estimate.is_none() => StepDown::NoContact,
             Some(reason) => reason,
             None => return,
         };
-        common.report(RaftEvent::SteppedDown(reason));
-        let delay = self.failed_terms.campaign_delay(common, peers);
+        server.report(RaftEvent::SteppedDown(reason));
+        let delay = self.failed_terms.campaign_delay(server, peers);
         self.check_own_removal();
-        self.become_follower(self.common.current_term, None);
-        self.common.election_timer.postpone(delay);
+        self.become_follower(self.server.current_term, None);
+        self.server.election_timer.postpone(delay);
     }
 }
 
 impl Leader {
     /// Returns whether the leader has attempted a leadership transfer, and the change that removes
     /// it from the voters is committed.
-    fn has_left(&self, common: &Common) -> bool {
-        let is_committed = common.log.membership_index() <= common.commit_index;
+    fn has_left(&self, server: &Server) -> bool {
+        let is_committed = server.log.membership_index() <= server.commit_index;
         is_committed
             && self.transfer.was_attempted()
-            && !common.membership().votes(common.config.id)
+            && !server.membership().votes(server.config.id)
     }
 }

@@ -14,7 +14,7 @@ use alloc::sync::Arc;
 
 use crate::extensions::witness;
 use crate::figure2::leader::{Leader, Progress};
-use crate::figure2::server::Common;
+use crate::figure2::server::Server;
 use crate::message::AppendEntries;
 use crate::{Entry, Fetch, MemberId};
 
@@ -27,7 +27,7 @@ pub(crate) struct Pipeline {
     mode: Mode,
     /// The last index and the size of each in-flight message with entries.
     in_flight: VecDeque<(u64, usize)>,
-    /// The number of the most recent AppendEntries.
+    /// The id of the most recent AppendEntries.
     last_request: u64,
     /// The value of `last_request` when `mode` last changed.
     last_request_at_change: u64,
@@ -67,17 +67,17 @@ impl Pipeline {
     }
 
     pub(crate) fn record_request(&mut self, request: &AppendEntries) {
-        self.last_request = request.stamp.number;
+        self.last_request = request.header.rpc_id;
     }
 
     /// Returns the minimum index of the snapshot that the follower needs, if it needs one and the
     /// leader can provide it.
-    pub(crate) fn needs_snapshot(&self, common: &Common) -> Option<u64> {
+    pub(crate) fn needs_snapshot(&self, server: &Server) -> Option<u64> {
         let Mode::Snapshot(index) = self.mode else {
             return None;
         };
-        let index = index.max(common.log.base().index);
-        (index <= common.last_applied && !common.config.witness).then_some(index)
+        let index = index.max(server.log.base().index);
+        (index <= server.last_applied && !server.config.witness).then_some(index)
     }
 
     /// Records how much of its snapshot the follower has stored, and returns whether that is more
@@ -93,8 +93,8 @@ impl Pipeline {
 
 impl Progress {
     /// Returns whether flow control allows sending more entries.
-    pub(crate) fn may_send(&self, common: &Common) -> bool {
-        let config = &common.config;
+    pub(crate) fn may_send(&self, server: &Server) -> bool {
+        let config = &server.config;
         let in_flight = &self.pipeline.in_flight;
         match self.pipeline.mode {
             _ if self.is_fetching() => false,
@@ -111,9 +111,9 @@ impl Progress {
     }
 
     /// Records that entries up to `last` were sent.
-    pub(crate) fn record_sent(&mut self, common: &Common, last: u64, bytes: usize) {
+    pub(crate) fn record_sent(&mut self, server: &Server, last: u64, bytes: usize) {
         if self.pipeline.in_flight.is_empty() {
-            self.link.begin_transfer(common, bytes);
+            self.link.begin_transfer(server, bytes);
         }
         self.pipeline.in_flight.push_back((last, bytes));
         if self.pipeline.mode == Mode::Replicate {
@@ -123,18 +123,18 @@ impl Progress {
         }
     }
 
-    /// Handles the successful reply to a request that was `sent` at that time. `previous` is the
+    /// Handles the successful reply to a request that was sent at `sent_at`. `previous` is the
     /// match index before the reply.
-    pub(crate) fn advance_pipeline(&mut self, common: &Common, previous: u64, sent: u64) {
+    pub(crate) fn advance_pipeline(&mut self, server: &Server, previous: u64, sent_at: u64) {
         let pipeline = &mut self.pipeline;
         let needs_only_entries = match pipeline.mode {
             Mode::Probe | Mode::Paused => true,
             Mode::Replicate => false,
-            Mode::Snapshot(needed) => self.match_index >= needed.max(common.log.base().index),
+            Mode::Snapshot(needed) => self.match_index >= needed.max(server.log.base().index),
         };
         if needs_only_entries {
             // Do not resend the entries of a probe that may still be in transit.
-            let is_in_transit = common.now.monotonic < self.link.transfer_until();
+            let is_in_transit = server.now.monotonic < self.link.transfer_until();
             let probe = pipeline.in_flight.pop_front().filter(|_| is_in_transit);
             pipeline.set_mode(Mode::Replicate);
             if let Some((last, _)) = probe {
@@ -146,21 +146,21 @@ impl Progress {
         in_flight.retain(|(last, _)| *last > self.match_index);
         if self.match_index > previous {
             let next_bytes = in_flight.front().map_or(0, |(_, bytes)| *bytes);
-            self.link.record_advance(common, sent, next_bytes);
+            self.link.record_advance(server, sent_at, next_bytes);
         }
     }
 
-    /// Starts a probe because the `request` with this number was rejected, and returns `false` if
+    /// Starts a probe because the request `rpc_id` was rejected, and returns `false` if
     /// the rejection carries no new information.
     ///
     /// When messages are reordered, the follower rejects several of them. If every rejection
     /// started a probe, the leader would resend the same entries repeatedly, and the resent
     /// messages could be rejected as well.
-    pub(crate) fn restart_pipeline(&mut self, common: &Common, request: u64) -> bool {
+    pub(crate) fn restart_pipeline(&mut self, server: &Server, rpc_id: u64) -> bool {
         match self.pipeline.mode {
-            _ if request <= self.pipeline.last_request_at_change => return false,
+            _ if rpc_id <= self.pipeline.last_request_at_change => return false,
             Mode::Snapshot(_) => return false,
-            Mode::Replicate => self.link.record_loss(common, self.is_in_flight()),
+            Mode::Replicate => self.link.record_loss(server, self.is_in_flight()),
             Mode::Probe | Mode::Paused => {}
         }
         self.pipeline.become_probe();
@@ -168,24 +168,24 @@ impl Progress {
     }
 
     /// Requests the entries from `next_index` on from storage, because they are not in memory.
-    pub(crate) fn fetch_entries(&mut self, common: &mut Common, to: MemberId) {
-        let base = common.log.base().index;
+    pub(crate) fn fetch_entries(&mut self, server: &mut Server, to: MemberId) {
+        let base = server.log.base().index;
         if self.next_index <= base {
-            return self.skip_entries(common, to, base);
+            return self.skip_entries(server, to, base);
         }
         self.pipeline.fetching = self.next_index;
-        common.out.fetch.push(Fetch {
+        server.out.fetch.push(Fetch {
             to,
             first: self.next_index,
-            last: common.log.cached_from() - 1,
-            max_bytes: common.config.max_message_bytes,
+            last: server.log.cached_from() - 1,
+            max_bytes: server.config.max_message_bytes,
         });
     }
 
     /// Falls back to a snapshot, because the entries up to `index` are compacted or unreadable.
-    fn skip_entries(&mut self, common: &mut Common, to: MemberId, index: u64) {
-        if common.membership().is_witness(to.replica) {
-            witness::send_metadata(common, to, index);
+    fn skip_entries(&mut self, server: &mut Server, to: MemberId, index: u64) {
+        if server.membership().is_witness(to.replica) {
+            witness::send_metadata(server, to, index);
             // If the message is lost, the reply to the next heartbeat triggers a retry.
             self.pipeline.set_mode(Mode::Paused);
         } else {
@@ -196,14 +196,16 @@ impl Progress {
     /// Returns whether the follower needs no heartbeat, because it has just received entries and
     /// has the current commit index. The next heartbeat is then scheduled earlier, so that the
     /// follower goes no longer than one interval without a message.
-    pub(crate) fn postpone_heartbeat(&self, common: &mut Common) -> bool {
-        let now = common.now.monotonic;
-        let interval = common.config.timing.heartbeat_nanos();
-        let is_current = self.commit_notice.is_current(common);
+    pub(crate) fn postpone_heartbeat(&self, server: &mut Server) -> bool {
+        let now = server.now.monotonic;
+        let interval = server.config.timing.heartbeat_nanos();
+        let is_current = self.commit_notice.is_current(server);
         let advanced_at = self.link.advanced_at();
-        let recent = advanced_at.filter(|sent| now < sent + interval / 2 && is_current);
-        if let Some(sent) = recent {
-            common.heartbeat_timer.start_no_later_than(sent + interval);
+        let recent = advanced_at.filter(|sent_at| now < sent_at + interval / 2 && is_current);
+        if let Some(sent_at) = recent {
+            server
+                .heartbeat_timer
+                .start_no_later_than(sent_at + interval);
         }
         recent.is_some()
     }
@@ -228,7 +230,7 @@ impl Leader {
     /// failed.
     pub(crate) fn handle_fetched(
         &mut self,
-        common: &mut Common,
+        server: &mut Server,
         to: MemberId,
         entries: Arc<[Entry]>,
     ) {
@@ -244,11 +246,11 @@ impl Leader {
         peer.pipeline.fetching = 0;
         if !entries.is_empty() {
             // The log may have changed during the read.
-            if common.log.has_all(&entries) {
-                peer.send_entries(common, to, entries);
+            if server.log.has_all(&entries) {
+                peer.send_entries(server, to, entries);
             }
-        } else if peer.next_index <= common.last_applied {
-            peer.skip_entries(common, to, peer.next_index);
+        } else if peer.next_index <= server.last_applied {
+            peer.skip_entries(server, to, peer.next_index);
         } else {
             // The reply to the next heartbeat triggers a retry.
             peer.pipeline.set_mode(Mode::Paused);
@@ -256,9 +258,9 @@ impl Leader {
     }
 
     /// Resends recent entries to a follower, because the messages may have been lost.
-    pub(crate) fn handle_unreachable(&mut self, common: &Common, id: MemberId) {
+    pub(crate) fn handle_unreachable(&mut self, server: &Server, id: MemberId) {
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.link.record_loss(common, peer.is_in_flight());
+            peer.link.record_loss(server, peer.is_in_flight());
             if peer.pipeline.mode == Mode::Replicate {
                 peer.next_index = peer.match_index + 1;
                 peer.pipeline.become_probe();
@@ -268,14 +270,14 @@ impl Leader {
 
     /// Resets the progress of a follower that has restarted, and may have lost entries that were
     /// not durable. The follower is expected to still have all entries that it acknowledged.
-    pub(crate) fn detect_restart(&mut self, common: &Common, id: MemberId, process: u64) {
+    pub(crate) fn detect_restart(&mut self, server: &Server, id: MemberId, process: u64) {
         let Some(peer) = self.peers.get_mut(&id) else {
             return;
         };
         if peer.acknowledged.is_new_process(process) {
             *peer = Progress {
                 acknowledged: peer.acknowledged,
-                ..Progress::new(common.log.last().index, peer.link.restarted())
+                ..Progress::new(server.log.last().index, peer.link.restarted())
             };
         }
     }

@@ -15,25 +15,25 @@ use crate::{Campaign, MemberId, Raft, RaftEvent, VoteRejection};
 impl Raft {
     /// Starts a pre-vote after an election timeout.
     pub(crate) fn start_pre_vote(&mut self) {
-        let common = &self.common;
-        let silence = Duration::from_nanos(common.since_last_contact());
-        let reason = match common.timeouts.crashed_leader(common.now.monotonic) {
+        let server = &self.server;
+        let silence = Duration::from_nanos(server.since_last_contact());
+        let reason = match server.timeouts.crashed_leader(server.now.monotonic) {
             Some(leader) => Campaign::Crash(leader.replica),
-            None => Campaign::Silence(common.leader_id(), silence),
+            None => Campaign::Silence(server.leader_id(), silence),
         };
         // Clear the current leader. Otherwise, this replica would keep rejecting vote requests from
         // other candidates after that leader has failed.
         let may_campaign = self.may_campaign();
-        if may_campaign || self.common.leader.is_some() {
-            self.become_follower(self.common.current_term, None);
+        if may_campaign || self.server.leader.is_some() {
+            self.become_follower(self.server.current_term, None);
         }
         if may_campaign {
-            self.common.report(RaftEvent::ElectionStarted(reason));
+            self.server.report(RaftEvent::ElectionStarted(reason));
             let request = self.start_campaign(VoteKind::PreVote);
-            for voter in self.common.other_voters() {
-                self.common.send(voter, Body::RequestVote(request));
+            for voter in self.server.other_voters() {
+                self.server.send(voter, Body::RequestVote(request));
             }
-            self.count_vote(self.common.config.id);
+            self.count_vote(self.server.config.id);
         }
     }
 
@@ -41,27 +41,29 @@ impl Raft {
     /// candidate's term is implausibly high.
     pub(crate) fn handle_pre_vote(&mut self, from: MemberId, term: u64, request: RequestVote) {
         let supports_leader = self.supports_leader();
-        if self.common.is_distant(term) {
+        if self.server.is_distant(term) {
             if !supports_leader {
                 self.adopt_term(from, term, false);
             }
             return;
         }
-        let rejection = match self.common.leader_id() {
+        let rejection = match self.server.leader_id() {
             leader if supports_leader => Some(VoteRejection::HasLeader(leader)),
-            _ if term < self.common.current_term => Some(VoteRejection::StaleTerm),
-            _ if !self.is_up_to_date(request.last) => Some(VoteRejection::StaleLog(request.last)),
+            _ if term < self.server.current_term => Some(VoteRejection::StaleTerm),
+            _ if !self.is_up_to_date(request.last_log) => {
+                Some(VoteRejection::StaleLog(request.last_log))
+            }
             _ => None,
         };
-        let common = &mut self.common;
+        let server = &mut self.server;
         if let Some(rejection) = rejection {
-            common.report(RaftEvent::VoteRejected(from.replica, rejection));
+            server.report(RaftEvent::VoteRejected(from.replica, rejection));
         }
         // Reply with the higher of the two terms. The candidate would drop a reply with a lower
         // term as stale, and a higher term lets a lagging candidate catch up.
-        let mut reply = common.message(from, request.reply(rejection.is_none()));
-        reply.term = term.max(common.current_term);
-        common.out.messages.push(reply);
+        let mut reply = server.message(from, request.reply(rejection.is_none()));
+        reply.term = term.max(server.current_term);
+        server.out.messages.push(reply);
         self.campaign_for_log(rejection);
     }
 
@@ -69,8 +71,8 @@ impl Raft {
     /// entries after acknowledging them rejects its own log, like that of any other candidate.
     pub(crate) fn may_start_election(&self) -> bool {
         self.may_campaign()
-            && self.is_up_to_date(self.common.log.last())
-            && !witness::lacks_initial_state(&self.common)
+            && self.is_up_to_date(self.server.log.last())
+            && !witness::lacks_initial_state(&self.server)
     }
 
     /// Rejects a vote request without adopting its term if this replica supports a leader, and
@@ -83,11 +85,11 @@ impl Raft {
         request: RequestVote,
     ) -> bool {
         let is_transfer = request.kind == VoteKind::Transfer;
-        let rejects = term >= self.common.current_term && self.supports_leader() && !is_transfer;
+        let rejects = term >= self.server.current_term && self.supports_leader() && !is_transfer;
         if rejects {
-            let reason = VoteRejection::HasLeader(self.common.leader_id());
+            let reason = VoteRejection::HasLeader(self.server.leader_id());
             let event = RaftEvent::VoteRejected(from.replica, reason);
-            self.common.report(event);
+            self.server.report(event);
         }
         rejects
     }
@@ -98,16 +100,16 @@ impl Raft {
     /// only replicas that have the latest entries. The same applies to a voter that is waiting for
     /// its turn after a crash.
     pub(crate) fn campaign_for_log(&mut self, rejection: Option<VoteRejection>) {
-        let Some(VoteRejection::StaleLog(last)) = rejection else {
+        let Some(VoteRejection::StaleLog(last_log)) = rejection else {
             return;
         };
-        let common = &self.common;
+        let server = &self.server;
         // Check that there is no live leader, because the request may be a delayed one that the
         // current leader sent as a candidate during an earlier leadership transfer.
         let is_free = matches!(self.state, ServerState::Follower) && !self.has_live_leader();
-        let crashed = common.timeouts.crashed_leader(common.now.monotonic);
-        let is_waiting = !common.is_eligible_to_lead() || crashed.is_some();
-        if is_free && is_waiting && !witness::has_discarded_after(common, last) {
+        let crashed = server.timeouts.crashed_leader(server.now.monotonic);
+        let is_waiting = !server.is_eligible_to_lead() || crashed.is_some();
+        if is_free && is_waiting && !witness::has_discarded_after(server, last_log) {
             self.handle_election_timeout();
         }
     }
@@ -116,24 +118,24 @@ impl Raft {
     /// Its role is irrelevant, because even a learner or a witness may have the only up-to-date
     /// log.
     pub(crate) fn may_campaign(&self) -> bool {
-        let common = &self.common;
-        let now = common.now.monotonic;
-        let timeout = common.config.timing.election_nanos();
-        !self.is_removed && !common.disk.is_stalled(now, timeout)
+        let server = &self.server;
+        let now = server.now.monotonic;
+        let timeout = server.config.timing.election_nanos();
+        !self.is_removed && !server.disk.is_stalled(now, timeout)
     }
 
     /// Returns whether this replica must reject vote requests, either because the leader is alive
     /// or because the leader may still rely on this replica's lease promise.
     fn supports_leader(&self) -> bool {
-        self.has_live_leader() || self.promise.is_binding(&self.common)
+        self.has_live_leader() || self.promise.is_binding(&self.server)
     }
 
     /// Returns whether this replica is the leader or has received a message from the leader within
     /// the configured election timeout. The effective one would let a distant voter delay the
     /// election of a near candidate.
     fn has_live_leader(&self) -> bool {
-        let common = &self.common;
-        let is_recent = common.since_last_contact() < common.config.timing.election_nanos();
-        self.is_leader() || (common.leader.is_some() && is_recent)
+        let server = &self.server;
+        let is_recent = server.since_last_contact() < server.config.timing.election_nanos();
+        self.is_leader() || (server.leader.is_some() && is_recent)
     }
 }

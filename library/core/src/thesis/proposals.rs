@@ -15,7 +15,7 @@ use alloc::collections::BTreeMap;
 
 use crate::extensions::health::could_take_over;
 use crate::figure2::leader::Leader;
-use crate::figure2::server::{Common, ServerState};
+use crate::figure2::server::{Server, ServerState};
 use crate::message::{AppendEntries, Body, Forward};
 use crate::thesis::transfer::Transfer;
 use crate::timer::Timer;
@@ -47,12 +47,12 @@ struct Prefix {
 }
 
 impl Proposals {
-    pub(crate) fn new(common: &Common) -> Self {
-        let first = common.commit_index + 1;
-        let last = common.log.last().index;
+    pub(crate) fn new(server: &Server) -> Self {
+        let first = server.commit_index + 1;
+        let last = server.log.last().index;
         Self {
             prefixes: BTreeMap::new(),
-            uncommitted_bytes: common.log.cached_bytes(first, last),
+            uncommitted_bytes: server.log.cached_bytes(first, last),
         }
     }
 
@@ -66,8 +66,8 @@ impl Proposals {
     }
 
     /// Records that the commit index is about to advance to `index`.
-    pub(crate) fn record_commit(&mut self, common: &Common, index: u64) {
-        self.uncommitted_bytes -= common.log.cached_bytes(common.commit_index + 1, index);
+    pub(crate) fn record_commit(&mut self, server: &Server, index: u64) {
+        self.uncommitted_bytes -= server.log.cached_bytes(server.commit_index + 1, index);
     }
 }
 
@@ -97,26 +97,26 @@ impl CommitNotice {
     }
 
     pub(crate) fn record_sent(&mut self, request: &AppendEntries) {
-        self.sent = request.committed;
+        self.sent = request.leader_commit;
         self.timer.stop();
     }
 
     /// Starts the timer if a notice would let the follower apply entries that it has acknowledged,
     /// and returns whether a notice is due.
-    pub(crate) fn poll(&mut self, common: &Common, match_index: u64, transfer: &Transfer) -> bool {
-        let now = common.now.monotonic;
+    pub(crate) fn poll(&mut self, server: &Server, match_index: u64, transfer: &Transfer) -> bool {
+        let now = server.now.monotonic;
         if transfer.is_active() {
             // A reply from the next term would depose a removed leader before it reports its
             // removal. The next leader announces the commit index instead.
             self.timer.stop();
-        } else if self.sent < match_index.min(common.commit_index) {
+        } else if self.sent < match_index.min(server.commit_index) {
             self.timer.start_no_later_than(now + COMMIT_NOTICE_DELAY);
         }
-        self.timer.is_due(now) || self.sent < self.awaited.min(common.commit_index)
+        self.timer.is_due(now) || self.sent < self.awaited.min(server.commit_index)
     }
 
-    pub(crate) fn is_current(&self, common: &Common) -> bool {
-        self.sent == common.commit_index
+    pub(crate) fn is_current(&self, server: &Server) -> bool {
+        self.sent == server.commit_index
     }
 
     pub(crate) fn normalize(&mut self) {
@@ -136,9 +136,9 @@ impl Raft {
 
     /// Forwards a proposal to the leader.
     pub(crate) fn forward(&mut self, number: u64, proposal: Proposal) -> Result<(), Rejection> {
-        let leader = self.common.leader.ok_or(Rejection::NoLeader)?;
+        let leader = self.server.leader.ok_or(Rejection::NoLeader)?;
         let forward = Forward { number, proposal };
-        self.common.send(leader, Body::Forward(forward));
+        self.server.send(leader, Body::Forward(forward));
         Ok(())
     }
 }
@@ -148,15 +148,15 @@ impl Leader {
     /// finds an accepted proposal in its own log.
     pub(crate) fn handle_forward(
         &mut self,
-        common: &mut Common,
+        server: &mut Server,
         from: MemberId,
         process: u64,
         Forward { number, proposal }: Forward,
     ) {
-        if let Err(rejection) = self.accept_proposal(common, (from, process), number, proposal) {
-            common.send(from, Body::ForwardRejected(number, rejection));
+        if let Err(rejection) = self.accept_proposal(server, (from, process), number, proposal) {
+            server.send(from, Body::ForwardRejected(number, rejection));
         } else if let Some(peer) = self.peers.get_mut(&from) {
-            peer.commit_notice.awaited = common.log.last().index;
+            peer.commit_notice.awaited = server.log.last().index;
         }
     }
 
@@ -164,7 +164,7 @@ impl Leader {
     /// duplicate proposals, which are dropped without a rejection.
     pub(crate) fn admit_proposal(
         &mut self,
-        common: &Common,
+        server: &Server,
         owner: (MemberId, u64),
         number: u64,
         proposal: &Proposal,
@@ -185,8 +185,8 @@ impl Leader {
         if prefix.appended < proposal.after {
             return Err(Rejection::Gap(prefix.appended));
         }
-        self.check_capacity(common)?;
-        let version = common.membership().version;
+        self.check_capacity(server)?;
+        let version = server.membership().version;
         match proposal.members_version {
             Some(required) if required != version => Err(Rejection::VersionMismatch(version)),
             _ => Ok(true),
@@ -194,19 +194,19 @@ impl Leader {
     }
 
     /// Checks that this leader can take on more entries.
-    fn check_capacity(&self, common: &Common) -> Result<(), Rejection> {
-        if let Some(fault) = common.health.fault() {
+    fn check_capacity(&self, server: &Server) -> Result<(), Rejection> {
+        if let Some(fault) = server.health.fault() {
             let mut peers = self.peers.iter();
-            if !peers.any(|(id, peer)| could_take_over(common, *id, peer)) {
+            if !peers.any(|(id, peer)| could_take_over(server, *id, peer)) {
                 return Err(fault);
             }
         }
         // If a witness, a learner or a replica with a full disk is elected, it transfers leadership
         // as soon as it can, so it does not accept proposals.
-        if self.transfer.is_active() || !common.is_eligible_to_lead() {
+        if self.transfer.is_active() || !server.is_eligible_to_lead() {
             return Err(Rejection::Transferring);
         }
-        if self.proposals.uncommitted_bytes >= common.config.max_uncommitted_bytes {
+        if self.proposals.uncommitted_bytes >= server.config.max_uncommitted_bytes {
             return Err(Rejection::Busy);
         }
         Ok(())

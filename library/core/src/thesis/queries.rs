@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 
-use crate::figure2::server::Common;
+use crate::figure2::server::Server;
 use crate::message::Body;
 use crate::thesis::reads::Reader;
 use crate::{MemberId, Raft};
@@ -33,24 +33,27 @@ pub struct LeaderQuery {
 impl Raft {
     /// Delivers the state machine's response to a query. The response is dropped unless this
     /// replica is still the leader of the term in which the query was confirmed.
-    pub(crate) fn answer(&mut self, query: &LeaderQuery, answer: Option<Bytes>) {
-        if !self.is_leader() || query.term != self.common.current_term {
+    pub(crate) fn respond_to_query(&mut self, query: &LeaderQuery, response: Option<Bytes>) {
+        if !self.is_leader() || query.term != self.server.current_term {
             return;
         }
-        if query.from == self.common.config.id {
-            self.common.out.answers.push((query.number, answer))
+        if query.from == self.server.config.id {
+            self.server
+                .out
+                .query_responses
+                .push((query.number, response))
         } else {
-            let answer = Body::Answer(query.number, answer);
-            self.common.send(query.from, answer);
+            let reply = Body::QueryReply(query.number, response);
+            self.server.send(query.from, reply);
         }
     }
 
     /// Sends a query to the leader, which may be this replica.
     pub(crate) fn query_leader(&mut self, number: u64, query: Bytes) {
-        let common = &mut self.common;
-        match common.leader {
-            Some(leader) if leader == common.config.id => queue(common, leader, number, query),
-            Some(leader) => common.send(leader, Body::Query(number, query)),
+        let server = &mut self.server;
+        match server.leader {
+            Some(leader) if leader == server.config.id => queue(server, leader, number, query),
+            Some(leader) => server.send(leader, Body::Query(number, query)),
             None => {}
         }
     }
@@ -58,8 +61,8 @@ impl Raft {
 
 /// Queues a query on the leader for the next heartbeat round. If the leader is a witness, it drops
 /// the query because it has no state machine. The sender then retries with the next leader.
-pub(crate) fn queue(common: &mut Common, from: MemberId, number: u64, query: Bytes) {
-    if !common.config.witness {
-        common.reads.add(Reader::LeaderQuery(from, number, query));
+pub(crate) fn queue(server: &mut Server, from: MemberId, number: u64, query: Bytes) {
+    if !server.config.witness {
+        server.reads.add(Reader::LeaderQuery(from, number, query));
     }
 }

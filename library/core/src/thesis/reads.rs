@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::extensions::leases;
 use crate::figure2::leader::{Leader, reached_by_quorum};
-use crate::figure2::server::Common;
+use crate::figure2::server::Server;
 use crate::message::Body;
 use crate::{LeaderQuery, MemberId, Raft, Rejection};
 
@@ -26,7 +26,7 @@ const ROUNDS_MAX: usize = 64;
 pub(crate) enum Reader {
     /// A read on this replica.
     Local { ticket: u64 },
-    /// A follower's [`Body::ReadIndex`] request, with its number.
+    /// A follower's [`Body::ReadIndex`] request, with the follower's round.
     Follower(MemberId, u64),
     /// A leader query ([`Body::Query`]), with its sender and number.
     LeaderQuery(MemberId, u64, Bytes),
@@ -41,8 +41,8 @@ pub(crate) struct Reads {
     waiting: Vec<Reader>,
     /// The unconfirmed rounds, oldest first.
     rounds: VecDeque<Round>,
-    /// The unique number of the latest round. The leader includes it in every request.
-    number: u64,
+    /// The id of the latest round. The leader includes it in every request.
+    latest_round: u64,
     /// When the latest round began.
     began_at: u64,
     /// Whether the follower's request must be sent again.
@@ -51,7 +51,7 @@ pub(crate) struct Reads {
 
 #[derive(Clone, Debug, Hash)]
 struct Round {
-    number: u64,
+    id: u64,
     /// The commit index at the start of the round, which becomes the leader's read index.
     index: u64,
     readers: Vec<Reader>,
@@ -71,9 +71,9 @@ impl Reads {
         self.waiting.len() + in_rounds >= READS_MAX
     }
 
-    /// Takes the oldest round if it did not begin after the round with this `number`.
-    fn take_round(&mut self, number: u64) -> Option<Round> {
-        self.rounds.front().filter(|round| round.number <= number)?;
+    /// Takes the oldest round if it did not begin after the round with this `id`.
+    fn take_round(&mut self, id: u64) -> Option<Round> {
+        self.rounds.front().filter(|round| round.id <= id)?;
         self.rounds.pop_front()
     }
 
@@ -95,18 +95,18 @@ impl Reads {
     }
 
     pub(crate) fn latest_round(&self) -> u64 {
-        self.number
+        self.latest_round
     }
 
     /// Returns when the waiting reads get a round even if the previous one is still unconfirmed.
-    pub(crate) fn next_round_at(&self, common: &Common) -> Option<u64> {
+    pub(crate) fn next_round_at(&self, server: &Server) -> Option<u64> {
         let may_overlap = !self.waiting.is_empty() && (1..ROUNDS_MAX).contains(&self.rounds.len());
-        may_overlap.then(|| self.began_at + common.election_timeout() / ROUNDS_MAX as u64)
+        may_overlap.then(|| self.began_at + server.election_timeout() / ROUNDS_MAX as u64)
     }
 
-    fn is_round_due(&self, common: &Common) -> bool {
-        match self.next_round_at(common) {
-            Some(at) => at <= common.now.monotonic,
+    fn is_round_due(&self, server: &Server) -> bool {
+        match self.next_round_at(server) {
+            Some(due_at) => due_at <= server.now.monotonic,
             None => self.rounds.is_empty() && !self.waiting.is_empty(),
         }
     }
@@ -120,36 +120,36 @@ impl Reads {
 impl Leader {
     /// Starts the next round of read confirmation if it is due. While the leader holds a valid
     /// lease, it confirms reads without a round.
-    pub(crate) fn begin_read_round(&mut self, common: &mut Common) {
+    pub(crate) fn begin_read_round(&mut self, server: &mut Server) {
         // A new leader's commit index may be stale until it has committed an entry from its own
         // term.
-        let knows_committed = common.commit_index >= self.term_start;
-        if common.reads.waiting.is_empty() || !knows_committed {
+        let is_commit_index_current = server.commit_index >= self.term_start;
+        if server.reads.waiting.is_empty() || !is_commit_index_current {
             return;
         }
         // A leadership transfer ends the lease for the rest of the term, because followers may vote
         // for its target despite their promises.
-        let has_lease = !self.transfer.was_attempted() && leases::is_held(common, &self.peers);
+        let has_lease = !self.transfer.was_attempted() && leases::is_held(server, &self.peers);
         if has_lease {
-            let readers = common.reads.take_all();
-            report_read_index(common, readers, common.commit_index);
-        } else if common.reads.is_round_due(common) {
-            add_round(common);
+            let readers = server.reads.take_all();
+            report_read_index(server, readers, server.commit_index);
+        } else if server.reads.is_round_due(server) {
+            add_round(server);
             for (&to, peer) in &self.peers {
-                peer.send_heartbeat(common, to);
+                peer.send_heartbeat(server, to);
             }
-            self.confirm_reads(common);
+            self.confirm_reads(server);
         }
     }
 
     /// Completes the rounds that a quorum has acknowledged.
-    pub(crate) fn confirm_reads(&mut self, common: &mut Common) {
-        if common.reads.rounds.is_empty() {
+    pub(crate) fn confirm_reads(&mut self, server: &mut Server) {
+        if server.reads.rounds.is_empty() {
             return;
         }
-        let confirmed = reached_by_quorum(common, &self.peers, u64::MAX, |peer| peer.read_round);
-        while let Some(round) = common.reads.take_round(confirmed) {
-            report_read_index(common, round.readers, round.index);
+        let confirmed = reached_by_quorum(server, &self.peers, u64::MAX, |peer| peer.read_round);
+        while let Some(round) = server.reads.take_round(confirmed) {
+            report_read_index(server, round.readers, round.index);
         }
     }
 }
@@ -157,69 +157,71 @@ impl Leader {
 impl Raft {
     /// Queues a read on this replica.
     pub(crate) fn read(&mut self, ticket: u64) {
-        let common = &mut self.common;
-        let rejection = if common.config.witness {
+        let server = &mut self.server;
+        let rejection = if server.config.witness {
             Rejection::Witness
-        } else if common.reads.is_full() {
+        } else if server.reads.is_full() {
             // Without a limit, pending reads would accumulate if this replica could receive
             // messages from the leader but not send any.
             Rejection::Busy
         } else {
-            return common.reads.waiting.push(Reader::Local { ticket });
+            return server.reads.waiting.push(Reader::Local { ticket });
         };
-        common.out.reads.push((ticket, Err(rejection)));
+        server.out.reads.push((ticket, Err(rejection)));
     }
 
     /// Sends a follower's request for a read index, if a round or a retry is due.
     pub(crate) fn request_read_index(&mut self) {
-        let common = &mut self.common;
-        let Some(leader) = common.leader else { return };
-        if common.reads.is_round_due(common) {
-            add_round(common);
-        } else if !common.reads.is_repeat_due {
+        let server = &mut self.server;
+        let Some(leader) = server.leader else { return };
+        if server.reads.is_round_due(server) {
+            add_round(server);
+        } else if !server.reads.is_repeat_due {
             return;
         }
-        common.reads.is_repeat_due = false;
-        common.send(leader, Body::ReadIndex(common.reads.number));
-        common.schedule_heartbeat();
+        server.reads.is_repeat_due = false;
+        server.send(leader, Body::ReadIndex(server.reads.latest_round));
+        server.schedule_heartbeat();
     }
 
     /// Completes a round and all earlier ones, whose reads also arrived before the request.
-    pub(crate) fn handle_read_index_reply(&mut self, number: u64, index: u64) {
-        let common = &mut self.common;
-        let mut rounds = common.reads.rounds.iter();
-        if rounds.any(|round| round.number == number) {
-            self.follower.update_commit_index(common, index);
-            while let Some(round) = common.reads.take_round(number) {
-                report_read_index(common, round.readers, index);
+    pub(crate) fn handle_read_index_reply(&mut self, id: u64, index: u64) {
+        let server = &mut self.server;
+        let mut rounds = server.reads.rounds.iter();
+        if rounds.any(|round| round.id == id) {
+            self.follower.update_commit_index(server, index);
+            while let Some(round) = server.reads.take_round(id) {
+                report_read_index(server, round.readers, index);
             }
         }
     }
 }
 
 /// Moves the waiting reads to a new round.
-fn add_round(common: &mut Common) {
-    let reads = &mut common.reads;
-    (reads.number, reads.began_at) = (common.outbox.next_number(), common.now.monotonic);
+fn add_round(server: &mut Server) {
+    let id = server.next_rpc_id();
+    let reads = &mut server.reads;
+    reads.latest_round = id;
+    reads.began_at = server.now.monotonic;
     reads.rounds.push_back(Round {
-        number: reads.number,
-        index: common.commit_index,
+        id,
+        index: server.commit_index,
         readers: mem::take(&mut reads.waiting),
     });
 }
 
 /// Delivers the read index. Each replica serves its own reads once it has applied that index.
-fn report_read_index(common: &mut Common, readers: Vec<Reader>, index: u64) {
+fn report_read_index(server: &mut Server, readers: Vec<Reader>, index: u64) {
     for reader in readers {
         match reader {
-            Reader::Local { ticket } => common.out.reads.push((ticket, Ok(index))),
-            Reader::Follower(id, number) => common.send(id, Body::ReadIndexReply { number, index }),
-            Reader::LeaderQuery(from, number, query) => common.out.queries.push(LeaderQuery {
+            Reader::Local { ticket } => server.out.reads.push((ticket, Ok(index))),
+            Reader::Follower(id, round) => server.send(id, Body::ReadIndexReply { round, index }),
+            Reader::LeaderQuery(from, number, query) => server.out.queries.push(LeaderQuery {
                 from,
                 number,
-                term: common.current_term,
+                term: server.current_term,
                 index,
-                time: common.log.next_time(common.now.wall),
+                time: server.log.next_time(server.now.wall),
                 query,
             }),
         }

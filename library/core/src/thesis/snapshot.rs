@@ -9,33 +9,33 @@
 use alloc::boxed::Box;
 
 use crate::figure2::leader::Leader;
-use crate::figure2::server::Common;
+use crate::figure2::server::Server;
 use crate::message::{InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
 use crate::{MemberId, Raft, SnapshotMeta};
 
 impl Raft {
     /// Passes a snapshot chunk from the leader on to the caller, if the snapshot can be installed.
     pub(crate) fn handle_install_snapshot(&mut self, from: MemberId, chunk: Box<InstallSnapshot>) {
-        let is_wanted = self.common.leader == Some(from) && !self.common.config.witness;
-        if is_wanted && self.may_install(&chunk.base) {
-            self.common.out.chunks.push((from, chunk));
+        let is_expected = self.server.leader == Some(from) && !self.server.config.witness;
+        if is_expected && self.may_install(&chunk.base) {
+            self.server.out.chunks.push((from, chunk));
         }
     }
 
     /// Installs snapshot metadata on a witness, which has no state machine and so needs no snapshot
     /// data.
     pub(crate) fn handle_begin_log_after(&mut self, from: MemberId, base: SnapshotMeta) {
-        let is_wanted = self.common.leader == Some(from) && self.common.config.witness;
-        if !is_wanted || !self.may_install(&base) {
+        let is_expected = self.server.leader == Some(from) && self.server.config.witness;
+        if !is_expected || !self.may_install(&base) {
             return;
         }
-        if self.common.log.contains(base.position) {
+        if self.server.log.contains(base.position) {
             // A delayed message has already delivered the entries that the snapshot covers. Keep
             // these entries, because this replica may be part of the majority that committed them.
             let follower = &mut self.follower;
             let index = base.position.index;
             follower.verify(index);
-            follower.update_commit_index(&mut self.common, index);
+            follower.update_commit_index(&mut self.server, index);
             follower.schedule_reply();
         } else {
             self.install_snapshot(base);
@@ -52,35 +52,35 @@ impl Raft {
 
     /// Returns whether the snapshot is valid and ahead of the commit index.
     fn may_install(&mut self, base: &SnapshotMeta) -> bool {
-        let common = &mut self.common;
-        if !base.is_plausible() || base.position.term > common.current_term {
+        let server = &mut self.server;
+        if !base.is_plausible() || base.position.term > server.current_term {
             return false;
         }
-        if !self.lost_data.check_snapshot(common, base) {
-            self.become_follower(self.common.current_term, None);
+        if !self.lost_data.check_snapshot(server, base) {
+            self.become_follower(self.server.current_term, None);
             return false;
         }
         // Accepting a newer snapshot would overwrite the file of a snapshot that is still being
         // installed.
-        let is_installing = common.last_applied < common.log.base().index;
-        base.position.index > common.commit_index && !is_installing
+        let is_installing = server.last_applied < server.log.base().index;
+        base.position.index > server.commit_index && !is_installing
     }
 
     /// Installs a durable snapshot. The log, the membership and the commit index advance together.
     ///
     /// The state machine then loads the snapshot; see [`Outputs::install`](crate::Outputs).
     fn install_snapshot(&mut self, base: SnapshotMeta) {
-        let common = &mut self.common;
+        let server = &mut self.server;
         let index = base.position.index;
-        common.commit_index = index;
+        server.commit_index = index;
         // The leader has all committed entries, so the logs match up to the snapshot index.
         // `acknowledge` sends the reply once the snapshot metadata is synced.
         self.follower.verify(index);
-        begin_log_after(common, base.clone());
-        common.disk.save_hard_state();
-        if !common.config.witness {
-            common.applying.push_back(index);
-            common.out.install = Some(base);
+        begin_log_after(server, base.clone());
+        server.disk.save_hard_state();
+        if !server.config.witness {
+            server.applying.push_back(index);
+            server.out.install = Some(base);
         }
     }
 }
@@ -89,33 +89,33 @@ impl Leader {
     /// Counts a stored chunk as progress, and passes the reply on to the caller.
     pub(crate) fn handle_snapshot_reply(
         &mut self,
-        common: &mut Common,
+        server: &mut Server,
         from: MemberId,
         reply: InstallSnapshotReply,
     ) {
         let peer = self.peers.get_mut(&from);
-        let peer = peer.filter(|peer| peer.pipeline.needs_snapshot(common).is_some());
+        let peer = peer.filter(|peer| peer.pipeline.needs_snapshot(server).is_some());
         if let (Some(peer), SnapshotOutcome::NextOffset(bytes)) = (peer, reply.outcome)
             && peer.pipeline.record_snapshot_bytes(bytes)
         {
             let next_bytes = InstallSnapshot::DATA_BYTES_MAX;
-            peer.link.continue_transfer(common, next_bytes);
+            peer.link.continue_transfer(server, next_bytes);
         }
-        common.out.snapshot_replies.push((from, reply));
+        server.out.snapshot_replies.push((from, reply));
     }
 }
 
 /// Discards the entries up to `index`, which a local snapshot covers. Replies do not wait for this
 /// write, because applied entries are already durable.
-pub(crate) fn compact(common: &mut Common, index: u64) {
-    if index > common.log.base().index && index <= common.last_applied {
-        begin_log_after(common, common.log.base_at(index));
+pub(crate) fn compact(server: &mut Server, index: u64) {
+    if index > server.log.base().index && index <= server.last_applied {
+        begin_log_after(server, server.log.base_at(index));
     }
 }
 
 /// Moves the start of the log to the entry after the snapshot `base`. The next write persists the
 /// change.
-fn begin_log_after(common: &mut Common, base: SnapshotMeta) {
-    common.log.begin_after(&base);
-    common.disk.save_base(base);
+fn begin_log_after(server: &mut Server, base: SnapshotMeta) {
+    server.log.begin_after(&base);
+    server.disk.save_base(base);
 }

@@ -6,7 +6,7 @@
 
 use crate::extensions::health::could_take_over;
 use crate::figure2::leader::{Leader, Progress};
-use crate::figure2::server::{Common, ServerState};
+use crate::figure2::server::{Server, ServerState};
 use crate::message::{Body, VoteKind};
 use crate::{Campaign, MemberId, Raft, RaftEvent, ReplicaId, StepDown, TransferReason};
 
@@ -49,21 +49,21 @@ impl Transfer {
 impl Raft {
     /// Starts a transfer on the leader, and forwards the request to the leader otherwise.
     pub(crate) fn request_transfer(&mut self, to: Option<ReplicaId>) {
-        match (&mut self.state, self.common.leader) {
+        match (&mut self.state, self.server.leader) {
             (ServerState::Leader(leader), _) => {
-                leader.transfer_leadership(&mut self.common, to, TransferReason::Requested)
+                leader.transfer_leadership(&mut self.server, to, TransferReason::Requested)
             }
-            (_, Some(leader)) => self.common.send(leader, Body::Transfer(to)),
+            (_, Some(leader)) => self.server.send(leader, Body::Transfer(to)),
             (_, None) => {}
         }
     }
 
     /// Handles TimeoutNow, with which the leader transfers leadership to this replica.
     pub(crate) fn handle_timeout_now(&mut self, from: MemberId) {
-        let common = &self.common;
-        if common.leader == Some(from) && common.is_eligible_to_lead() && self.may_campaign() {
+        let server = &self.server;
+        if server.leader == Some(from) && server.is_eligible_to_lead() && self.may_campaign() {
             let transfer = RaftEvent::ElectionStarted(Campaign::Transfer(from.replica));
-            self.common.report(transfer);
+            self.server.report(transfer);
             self.become_candidate(VoteKind::Transfer);
         }
     }
@@ -75,17 +75,17 @@ impl Leader {
     /// transfer is retried with a different voter. The first attempt avoids slow voters.
     pub(crate) fn transfer_leadership(
         &mut self,
-        common: &mut Common,
+        server: &mut Server,
         to: Option<ReplicaId>,
         reason: TransferReason,
     ) {
-        let members = common.membership();
+        let members = server.membership();
         let last_target = self.transfer.last_target;
         let is_possible =
             |id: MemberId| members.may_lead(id) && to.is_none_or(|to| to == id.replica);
         let rank = |id: MemberId, peer: &Progress| {
-            let is_ready = could_take_over(common, id, peer);
-            let is_fast = !peer.health.is_slow() && peer.is_caught_up(common);
+            let is_ready = could_take_over(server, id, peer);
+            let is_fast = !peer.health.is_slow() && peer.is_caught_up(server);
             let is_preferred = is_fast && last_target.is_none();
             let is_next = last_target > Some(id);
             (is_ready, is_preferred, peer.match_index, is_next)
@@ -95,66 +95,66 @@ impl Leader {
             self.transfer.active = Some(Attempt {
                 to,
                 reason,
-                until: common.now.monotonic + peer.link.timeout(common),
+                until: server.now.monotonic + peer.link.timeout(server),
                 is_sent: false,
             });
-            self.send_timeout_now(common);
+            self.send_timeout_now(server);
         }
     }
 
     /// Aborts a transfer that has timed out, and starts the next one if necessary.
-    pub(crate) fn check_transfer(&mut self, common: &mut Common) {
-        let now = common.now.monotonic;
+    pub(crate) fn check_transfer(&mut self, server: &mut Server) {
+        let now = server.now.monotonic;
         self.transfer.active.take_if(|attempt| now >= attempt.until);
-        self.transfer_if_ineligible(common);
+        self.transfer_if_ineligible(server);
     }
 
     /// Starts or completes a transfer after a follower's reply.
-    pub(crate) fn continue_transfer(&mut self, common: &mut Common) {
-        self.transfer_if_ineligible(common);
-        self.send_timeout_now(common);
+    pub(crate) fn continue_transfer(&mut self, server: &mut Server) {
+        self.transfer_if_ineligible(server);
+        self.send_timeout_now(server);
     }
 
     /// Transfers leadership if this replica is not eligible to lead and an eligible voter has the
     /// entire log. The leader does not wait for the entire log to be committed, because the voters
     /// needed to commit it may be down.
-    fn transfer_if_ineligible(&mut self, common: &mut Common) {
-        if self.transfer.is_active() || common.is_eligible_to_lead() {
+    fn transfer_if_ineligible(&mut self, server: &mut Server) {
+        if self.transfer.is_active() || server.is_eligible_to_lead() {
             return;
         }
-        let last = common.log.last().index;
+        let last = server.log.last().index;
         let mut peers = self.peers.iter();
-        if peers.any(|(id, peer)| could_take_over(common, *id, peer) && peer.match_index >= last) {
-            self.transfer_leadership(common, None, TransferReason::Ineligible);
+        if peers.any(|(id, peer)| could_take_over(server, *id, peer) && peer.match_index >= last) {
+            self.transfer_leadership(server, None, TransferReason::Ineligible);
         }
     }
 
-    pub(crate) fn transfer_to_higher_priority(&mut self, common: &mut Common) {
+    pub(crate) fn transfer_to_higher_priority(&mut self, server: &mut Server) {
         if self.transfer.is_active() {
             return;
         }
-        if let Some(to) = self.priorities.take_successor(common, &self.peers) {
-            self.transfer_leadership(common, Some(to), TransferReason::Priority);
+        if let Some(to) = self.priorities.take_successor(server, &self.peers) {
+            self.transfer_leadership(server, Some(to), TransferReason::Priority);
         }
     }
 
     /// Sends TimeoutNow once the target has the entire log.
-    fn send_timeout_now(&mut self, common: &mut Common) {
+    fn send_timeout_now(&mut self, server: &mut Server) {
         let Some(attempt) = &mut self.transfer.active else {
             return;
         };
         let peer = self.peers.get(&attempt.to);
-        let has_all = peer.is_some_and(|peer| peer.match_index == common.log.last().index);
+        let has_all = peer.is_some_and(|peer| peer.match_index == server.log.last().index);
         if has_all && !attempt.is_sent {
             attempt.is_sent = true;
             self.transfer.last_target = Some(attempt.to);
-            common.send(attempt.to, Body::TimeoutNow);
+            server.send(attempt.to, Body::TimeoutNow);
         }
     }
 
     /// Reports that the leader steps down because of a higher term, which a transfer may explain.
-    pub(crate) fn report_higher_term(&self, common: &mut Common, from: MemberId) {
-        common.report(RaftEvent::SteppedDown(match self.transfer.active {
+    pub(crate) fn report_higher_term(&self, server: &mut Server, from: MemberId) {
+        server.report(RaftEvent::SteppedDown(match self.transfer.active {
             Some(attempt) if attempt.is_sent && attempt.to == from => {
                 StepDown::Transferred(from.replica, attempt.reason)
             }

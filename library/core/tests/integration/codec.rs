@@ -6,8 +6,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply, JoinRequest};
 use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, Content, Forward, Heartbeat,
-    InstallSnapshot, InstallSnapshotReply, Ping, RequestVote, RequestVoteReply, SnapshotOutcome,
-    Stamp, VoteKind,
+    InstallSnapshot, InstallSnapshotReply, Ping, RequestHeader, RequestVote, RequestVoteReply,
+    SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
     Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, LogId, Member,
@@ -36,13 +36,13 @@ impl Any {
         self.number() % bound
     }
 
-    fn stamp(&mut self) -> Stamp {
-        Stamp {
-            number: self.number(),
-            sent: self.number(),
-            round: self.number(),
-            estimate: self.number(),
-            allowance: self.number(),
+    fn header(&mut self) -> RequestHeader {
+        RequestHeader {
+            rpc_id: self.number(),
+            sent_at: self.number(),
+            read_round: self.number(),
+            timeout_estimate: self.number(),
+            transfer_allowance: self.number(),
         }
     }
 
@@ -251,29 +251,29 @@ impl Any {
     fn body(&mut self) -> Body {
         match self.below(23) {
             0 => Body::RequestVote(RequestVote {
-                number: self.number(),
+                rpc_id: self.number(),
                 kind: self.vote_kind(),
-                last: self.position(),
-                sent: self.number(),
-                estimate: self.number(),
+                last_log: self.position(),
+                sent_at: self.number(),
+                timeout_estimate: self.number(),
             }),
             1 => Body::RequestVoteReply(RequestVoteReply {
-                number: self.number(),
+                rpc_id: self.number(),
                 kind: self.vote_kind(),
-                granted: self.truth(),
-                sent: self.number(),
+                vote_granted: self.truth(),
+                sent_at: self.number(),
             }),
             2 => Body::AppendEntries(AppendEntries {
-                stamp: self.stamp(),
-                prev: self.position(),
-                committed: self.number(),
+                header: self.header(),
+                prev_log: self.position(),
+                leader_commit: self.number(),
                 compact_to: self.number(),
                 time: self.number(),
                 acknowledged: self.maybe(Self::number),
                 entries: self.some(Self::entry).into(),
             }),
             3 => Body::AppendEntriesReply(AppendEntriesReply {
-                stamp: self.stamp(),
+                request: self.header(),
                 promise: self.number(),
                 is_eligible_to_lead: self.truth(),
                 is_slow: self.truth(),
@@ -281,14 +281,14 @@ impl Any {
                     (true, true) => AppendOutcome::Heartbeat,
                     (true, false) => AppendOutcome::Matched(self.number()),
                     (false, _) => AppendOutcome::Rejected {
-                        prev: self.number(),
+                        prev_log_index: self.number(),
                         hint: self.position(),
                     },
                 },
             }),
             4 => Body::InstallSnapshot(self.chunk().into()),
             5 => Body::InstallSnapshotReply(InstallSnapshotReply {
-                number: self.number(),
+                rpc_id: self.number(),
                 outcome: match self.below(3) {
                     0 => SnapshotOutcome::NextOffset(self.number()),
                     1 => SnapshotOutcome::Received,
@@ -302,7 +302,7 @@ impl Any {
             7 => Body::ForwardRejected(self.number(), self.rejection()),
             8 => Body::ReadIndex(self.number()),
             9 => Body::ReadIndexReply {
-                number: self.number(),
+                round: self.number(),
                 index: self.number(),
             },
             10 => Body::Removed {
@@ -310,12 +310,12 @@ impl Any {
                 is_replaced: self.truth(),
             },
             11 => Body::Heartbeat(Heartbeat {
-                stamp: self.stamp(),
-                committed: self.number(),
+                header: self.header(),
+                leader_commit: self.number(),
             }),
             12 => Body::Transfer(self.maybe(Self::id)),
             13 => Body::Query(self.number(), self.payload()),
-            14 => Body::Answer(self.number(), self.maybe(Self::payload)),
+            14 => Body::QueryReply(self.number(), self.maybe(Self::payload)),
             15 => Body::Stopped,
             16 => Body::BeginLogAfter(self.base().into()),
             17 => Body::Ping(self.ping()),
@@ -331,7 +331,7 @@ impl Any {
 
     fn chunk(&mut self) -> InstallSnapshot {
         InstallSnapshot {
-            number: self.number(),
+            rpc_id: self.number(),
             base: self.base(),
             content: if self.truth() {
                 Content::Streamed(self.number())
@@ -399,9 +399,9 @@ fn values_round_trip() {
         check_round_trip(&any.join_request());
         check_round_trip(&any.join_reply());
         check_round_trip(&HardState {
-            term: any.number(),
-            vote: any.maybe(Any::member_id),
-            committed: any.number(),
+            current_term: any.number(),
+            voted_for: any.maybe(Any::member_id),
+            commit_index: any.number(),
             diverged_at: any.maybe(Any::position),
             lost_up_to: any.maybe(Any::position),
         });
@@ -507,15 +507,15 @@ fn message_encoding_is_stable() {
         process: 4,
         term: 7,
         body: Body::AppendEntries(AppendEntries {
-            stamp: Stamp {
-                number: 0x11,
-                sent: 0x12,
-                round: 0x13,
-                estimate: 0x14,
-                allowance: 0x15,
+            header: RequestHeader {
+                rpc_id: 0x11,
+                sent_at: 0x12,
+                read_round: 0x13,
+                timeout_estimate: 0x14,
+                transfer_allowance: 0x15,
             },
-            prev: LogId::new(4, 1),
-            committed: 3,
+            prev_log: LogId::new(4, 1),
+            leader_commit: 3,
             compact_to: 2,
             time: 0,
             acknowledged: None,
@@ -530,7 +530,7 @@ fn message_encoding_is_stable() {
         "0407",         // process, term
         "820281",       // AppendEntries, with one field
         "86",           // six fields, because `acknowledged` is last and absent
-        "851112131415", // stamp
+        "851112131415", // header
         "8201040302",   // prev, committed, compact_to
         "81",           // one entry
         &hex(&golden_entry().to_bytes()),
@@ -693,7 +693,7 @@ fn decoded_payload_shares_input_buffer() {
             }
             Body::InstallSnapshot(chunk) => vec![chunk.data],
             Body::Forward(forward) => vec![forward.proposal.payload],
-            Body::Query(_, payload) | Body::Answer(_, Some(payload)) => vec![payload],
+            Body::Query(_, payload) | Body::QueryReply(_, Some(payload)) => vec![payload],
             _ => Vec::new(),
         };
         for payload in payloads.iter().filter(|payload| !payload.is_empty()) {

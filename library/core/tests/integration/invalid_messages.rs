@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, Content, Forward, Heartbeat,
-    InstallSnapshot, InstallSnapshotReply, RequestVote, RequestVoteReply, SnapshotOutcome, Stamp,
-    VoteKind,
+    InstallSnapshot, InstallSnapshotReply, RequestHeader, RequestVote, RequestVoteReply,
+    SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
     Codec, Entry, EntryKind, Fetch, Input, LogId, Membership, Message, Now, Proposal, Raft,
@@ -65,7 +65,7 @@ impl TestReplica {
             self.sent
                 .extend(out.acknowledgement.map(|message| *message));
             let mut inputs = Vec::new();
-            inputs.extend(out.write.map(|write| Input::Synced(write.number)));
+            inputs.extend(out.write.map(|write| Input::Synced(write.id)));
             inputs.extend(out.apply.last().map(Input::Applied));
             self.chunks += out.chunks.len();
             let whole = out.chunks.into_iter().filter(|(_, chunk)| chunk.done);
@@ -109,10 +109,10 @@ impl TestReplica {
                 if let (Body::RequestVote(vote), ReplicaId(2)) = (&request.body, request.to.replica)
                 {
                     let granted = RequestVoteReply {
-                        number: vote.number,
+                        rpc_id: vote.rpc_id,
                         kind: vote.kind,
-                        granted: true,
-                        sent: 0,
+                        vote_granted: true,
+                        sent_at: 0,
                     };
                     replica.receive(2, request.term, Body::RequestVoteReply(granted));
                 }
@@ -142,12 +142,12 @@ fn append(prev: LogId, entries: Vec<Entry>) -> Body {
 
 fn append_and_commit(prev: LogId, entries: Vec<Entry>, committed: u64) -> Body {
     Body::AppendEntries(AppendEntries {
-        stamp: Stamp {
-            number: 1,
-            ..Stamp::default()
+        header: RequestHeader {
+            rpc_id: 1,
+            ..RequestHeader::default()
         },
-        prev,
-        committed,
+        prev_log: prev,
+        leader_commit: committed,
         compact_to: 0,
         time: 0,
         acknowledged: None,
@@ -203,7 +203,7 @@ fn two_leaders_in_one_term_commit_only_existing_entries() {
     let other = append_and_commit(LogId::default(), vec![entry(1, 4)], u64::MAX);
     replica.receive(3, 5, other);
     assert_eq!(replica.raft.last(), LogId::new(1, 4));
-    assert_eq!(replica.raft.committed(), 1);
+    assert_eq!(replica.raft.commit_index(), 1);
     replica.raft.check_invariants();
     replica.receive(3, 5, append(LogId::new(3, 5), vec![entry(4, 5)]));
     replica.raft.check_invariants();
@@ -215,11 +215,11 @@ fn two_leaders_in_one_term_commit_only_existing_entries() {
 fn entries_conflicting_with_committed_ones_are_not_verified() {
     let mut replica = TestReplica::following();
     replica.receive(2, 5, append_and_commit(LogId::new(3, 5), vec![], 3));
-    assert_eq!(replica.raft.committed(), 3);
+    assert_eq!(replica.raft.commit_index(), 3);
     let others = (1..=9).map(|index| entry(index, 4)).collect();
     replica.receive(2, 5, append_and_commit(LogId::default(), others, 9));
     assert_eq!(replica.raft.last(), LogId::new(3, 5));
-    assert_eq!(replica.raft.committed(), 3);
+    assert_eq!(replica.raft.commit_index(), 3);
     replica.raft.check_invariants();
 }
 
@@ -234,12 +234,12 @@ fn acknowledgment_beyond_the_log_is_ignored() {
     let last = replica.raft.last().index;
     for index in [last + 1, last + 1_000_000, u64::MAX] {
         let reply = AppendEntriesReply {
-            stamp: Stamp {
-                number: 1,
-                sent: replica.now,
-                round: 0,
-                estimate: 0,
-                allowance: 0,
+            request: RequestHeader {
+                rpc_id: 1,
+                sent_at: replica.now,
+                read_round: 0,
+                timeout_estimate: 0,
+                transfer_allowance: 0,
             },
             promise: 0,
             is_eligible_to_lead: true,
@@ -247,7 +247,7 @@ fn acknowledgment_beyond_the_log_is_ignored() {
             outcome: AppendOutcome::Matched(index),
         };
         replica.receive(2, term, Body::AppendEntriesReply(reply));
-        assert_eq!(replica.raft.committed(), 0, "acknowledged up to {index}");
+        assert_eq!(replica.raft.commit_index(), 0, "acknowledged up to {index}");
         replica.raft.check_invariants();
     }
 }
@@ -257,7 +257,7 @@ fn invalid_snapshot_is_not_stored() {
     let mut replica = TestReplica::following();
     let chunk = |index, term| {
         let chunk = InstallSnapshot {
-            number: 1,
+            rpc_id: 1,
             base: SnapshotMeta {
                 position: LogId::new(index, term),
                 ..SnapshotMeta::default()
@@ -350,9 +350,9 @@ impl Any {
         let last = raft.last().index;
         // Some messages are replies to real requests.
         let number = match received.map(|message| &message.body) {
-            Some(Body::RequestVote(vote)) => vote.number,
-            Some(Body::AppendEntries(append)) => append.stamp.number,
-            Some(Body::InstallSnapshot(chunk)) => chunk.number,
+            Some(Body::RequestVote(vote)) => vote.rpc_id,
+            Some(Body::AppendEntries(append)) => append.header.rpc_id,
+            Some(Body::InstallSnapshot(chunk)) => chunk.rpc_id,
             Some(Body::Forward(forward)) => forward.number,
             Some(Body::ReadIndex(number) | Body::Query(number, _)) => *number,
             _ => self.number(1),
@@ -360,32 +360,32 @@ impl Any {
         let ballots = [VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer];
         match self.below(12) {
             0 => Body::RequestVote(RequestVote {
-                number,
+                rpc_id: number,
                 kind: ballots[self.below(3) as usize],
-                last: self.position(raft),
-                sent: 0,
-                estimate: 0,
+                last_log: self.position(raft),
+                sent_at: 0,
+                timeout_estimate: 0,
             }),
             1 => Body::RequestVoteReply(RequestVoteReply {
-                number,
+                rpc_id: number,
                 kind: ballots[self.below(3) as usize],
-                granted: self.below(4) > 0,
-                sent: 0,
+                vote_granted: self.below(4) > 0,
+                sent_at: 0,
             }),
             2 | 3 => {
                 let prev = self.position(raft);
                 let terms = self.number(prev.term);
                 let follow = prev.index.wrapping_add(1);
                 Body::AppendEntries(AppendEntries {
-                    stamp: Stamp {
-                        number,
-                        sent: self.number(1),
-                        round: self.number(1),
-                        estimate: 0,
-                        allowance: 0,
+                    header: RequestHeader {
+                        rpc_id: number,
+                        sent_at: self.number(1),
+                        read_round: self.number(1),
+                        timeout_estimate: 0,
+                        transfer_allowance: 0,
                     },
-                    prev,
-                    committed: self.number(last),
+                    prev_log: prev,
+                    leader_commit: self.number(last),
                     compact_to: self.number(last),
                     time: 0,
                     acknowledged: (self.below(4) == 0).then(|| self.number(last)),
@@ -395,12 +395,12 @@ impl Any {
                 })
             }
             4 | 5 => Body::AppendEntriesReply(AppendEntriesReply {
-                stamp: Stamp {
-                    number,
-                    sent: self.number(1),
-                    round: self.number(1),
-                    estimate: 0,
-                    allowance: 0,
+                request: RequestHeader {
+                    rpc_id: number,
+                    sent_at: self.number(1),
+                    read_round: self.number(1),
+                    timeout_estimate: 0,
+                    transfer_allowance: 0,
                 },
                 promise: self.number(0),
                 is_eligible_to_lead: true,
@@ -409,14 +409,14 @@ impl Any {
                     0 => AppendOutcome::Heartbeat,
                     1 | 2 => AppendOutcome::Matched(self.number(last)),
                     _ => AppendOutcome::Rejected {
-                        prev: self.number(last),
+                        prev_log_index: self.number(last),
                         hint: self.position(raft),
                     },
                 },
             }),
             6 => Body::InstallSnapshot(self.chunk(raft, number).into()),
             7 => Body::InstallSnapshotReply(InstallSnapshotReply {
-                number,
+                rpc_id: number,
                 outcome: match self.below(3) {
                     0 => SnapshotOutcome::NextOffset(self.number(5)),
                     1 => SnapshotOutcome::Received,
@@ -431,20 +431,20 @@ impl Any {
             _ => match self.below(11) {
                 0 => Body::ReadIndex(number),
                 4 => Body::Query(number, Bytes::from_static(b"?")),
-                5 => Body::Answer(number, Some(Bytes::from_static(b"!"))),
+                5 => Body::QueryReply(number, Some(Bytes::from_static(b"!"))),
                 1 => Body::ReadIndexReply {
-                    number,
+                    round: number,
                     index: self.number(last),
                 },
                 2 => Body::Heartbeat(Heartbeat {
-                    stamp: Stamp {
-                        number,
-                        sent: self.number(1),
-                        round: self.number(1),
-                        estimate: 0,
-                        allowance: 0,
+                    header: RequestHeader {
+                        rpc_id: number,
+                        sent_at: self.number(1),
+                        read_round: self.number(1),
+                        timeout_estimate: 0,
+                        transfer_allowance: 0,
                     },
-                    committed: self.number(last),
+                    leader_commit: self.number(last),
                 }),
                 3 => Body::BeginLogAfter(self.chunk(raft, number).base.into()),
                 6 => Body::Transfer((self.below(2) == 0).then(|| ReplicaId(self.number(2)))),
@@ -459,7 +459,7 @@ impl Any {
 
     fn chunk(&mut self, raft: &Raft, number: u64) -> InstallSnapshot {
         InstallSnapshot {
-            number,
+            rpc_id: number,
             base: SnapshotMeta {
                 position: self.position(raft),
                 membership: raft.membership().clone(),

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use littleraft_core::message::{
-    AppendEntries, AppendEntriesReply, AppendOutcome, Body, RequestVote, RequestVoteReply, Stamp,
-    VoteKind,
+    AppendEntries, AppendEntriesReply, AppendOutcome, Body, RequestHeader, RequestVote,
+    RequestVoteReply, VoteKind,
 };
 use littleraft_core::{
     Apply, Config, Entry, EntryKind, HardState, Input, Leases, LogId, Message, Now, Outputs,
@@ -41,7 +41,7 @@ fn replica_of(config: Config, terms: &[u64], now: Now) -> Raft {
     }
     let restored = Restored {
         hard_state: HardState {
-            term: terms.last().copied().unwrap_or(0),
+            current_term: terms.last().copied().unwrap_or(0),
             ..HardState::default()
         },
         base: SnapshotMeta {
@@ -80,7 +80,7 @@ fn drain(raft: &mut Raft, now: Now) -> Vec<Message> {
                 .map(|message| *message),
         );
         if let Some(write) = write {
-            let write = write.number;
+            let write = write.id;
             raft.step(now, Input::Synced(write));
         }
         if let Some(index) = apply.last() {
@@ -107,10 +107,10 @@ fn elect(raft: &mut Raft, now: Now) -> Vec<Message> {
             from: message.to,
             to: message.from,
             body: Body::RequestVoteReply(RequestVoteReply {
-                number: vote.number,
+                rpc_id: vote.rpc_id,
                 kind: vote.kind,
-                granted: true,
-                sent: 0,
+                vote_granted: true,
+                sent_at: 0,
             }),
             ..message.clone()
         };
@@ -243,7 +243,7 @@ fn outcome(message: &Message) -> &AppendOutcome {
 
 /// Returns whether the message avoids resending entries up to the match index.
 fn follows(message: &Message, matched: u64) -> bool {
-    !matches!(&message.body, Body::AppendEntries(append) if append.prev.index < matched)
+    !matches!(&message.body, Body::AppendEntries(append) if append.prev_log.index < matched)
 }
 
 #[test]
@@ -422,13 +422,13 @@ fn pending_apply_batches_are_bounded() {
             ends.extend(out.apply.last());
             waiting = out.messages.into_iter().map(|message| *message).collect();
             match out.write {
-                Some(write) => raft.step(now, Input::Synced(write.number)),
+                Some(write) => raft.step(now, Input::Synced(write.id)),
                 None if waiting.is_empty() => break,
                 None => {}
             }
         }
     }
-    assert_eq!(raft.committed(), raft.last().index);
+    assert_eq!(raft.commit_index(), raft.last().index);
     let handed = ends.len();
     assert!((1..10).contains(&handed), "{handed} batches are pending");
     raft.step(now, Input::Applied(ends[0]));
@@ -441,12 +441,12 @@ fn acknowledged(message: &Message) -> Option<Message> {
     let Body::AppendEntries(append) = &message.body else {
         return None;
     };
-    let last = append.prev.index + append.entries.len() as u64;
+    let last = append.prev_log.index + append.entries.len() as u64;
     (message.to == member_id(2)).then(|| Message {
         from: message.to,
         to: message.from,
         body: Body::AppendEntriesReply(AppendEntriesReply {
-            stamp: append.stamp,
+            request: append.header,
             promise: 0,
             is_eligible_to_lead: true,
             is_slow: false,
@@ -491,11 +491,11 @@ fn election_timeout_doubles_without_a_leader() {
     for (term, times) in [(2, 1), (3, 2), (4, 4), (5, 4), (6, 4)] {
         now.monotonic += 1;
         let vote = RequestVote {
-            number: term,
+            rpc_id: term,
             kind: VoteKind::Vote,
-            last: LogId::new(1, 1),
-            sent: 0,
-            estimate: 0,
+            last_log: LogId::new(1, 1),
+            sent_at: 0,
+            timeout_estimate: 0,
         };
         raft.step(
             now,
@@ -506,9 +506,9 @@ fn election_timeout_doubles_without_a_leader() {
         assert!(range.contains(&wait), "{wait} in term {term}");
     }
     let append = AppendEntries {
-        stamp: Stamp::default(),
-        prev: LogId::new(1, 1),
-        committed: 0,
+        header: RequestHeader::default(),
+        prev_log: LogId::new(1, 1),
+        leader_commit: 0,
         compact_to: 0,
         time: 0,
         acknowledged: None,

@@ -2,7 +2,9 @@
 //! again.
 
 use bytes::Bytes;
-use littleraft_core::message::{AppendEntriesReply, AppendOutcome, Body, RequestVoteReply, Stamp};
+use littleraft_core::message::{
+    AppendEntriesReply, AppendOutcome, Body, RequestHeader, RequestVoteReply,
+};
 use littleraft_core::{
     EntryKind, HardState, Input, LogId, Message, Now, Proposal, Raft, Restored, SnapshotMeta, State,
 };
@@ -16,9 +18,9 @@ const LAST: u64 = 30;
 fn leader(base: u64) -> (Raft, Now) {
     let restored = Restored {
         hard_state: HardState {
-            term: 1,
-            vote: None,
-            committed: LAST,
+            current_term: 1,
+            voted_for: None,
+            commit_index: LAST,
             ..HardState::default()
         },
         base: SnapshotMeta {
@@ -40,7 +42,7 @@ fn leader(base: u64) -> (Raft, Now) {
     while raft.state() != State::Leader {
         let out = raft.outputs(now);
         if let Some(write) = out.write {
-            let write = write.number;
+            let write = write.id;
             raft.step(now, Input::Synced(write));
         }
         for message in out.messages {
@@ -57,18 +59,18 @@ fn leader(base: u64) -> (Raft, Now) {
 fn answer(raft: &mut Raft, now: Now, request: Message) {
     let reply = match request.body {
         Body::RequestVote(vote) => Body::RequestVoteReply(RequestVoteReply {
-            number: vote.number,
+            rpc_id: vote.rpc_id,
             kind: vote.kind,
-            granted: true,
-            sent: 0,
+            vote_granted: true,
+            sent_at: 0,
         }),
         Body::AppendEntries(append) => Body::AppendEntriesReply(AppendEntriesReply {
-            stamp: append.stamp,
+            request: append.header,
             promise: 0,
             is_eligible_to_lead: true,
             is_slow: false,
             outcome: AppendOutcome::Rejected {
-                prev: append.prev.index,
+                prev_log_index: append.prev_log.index,
                 hint: LogId::default(),
             },
         }),
@@ -99,7 +101,7 @@ fn leader_abandons_fetch_once_follower_has_the_entries() {
     let last = raft.last().index;
     let mut has = |index| {
         let reply = Body::AppendEntriesReply(AppendEntriesReply {
-            stamp: Stamp::default(),
+            request: RequestHeader::default(),
             promise: 0,
             is_eligible_to_lead: true,
             is_slow: false,

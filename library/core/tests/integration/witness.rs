@@ -1,7 +1,7 @@
 //! Witness tests that cannot be written as scenarios.
 
 use bytes::Bytes;
-use littleraft_core::message::{AppendEntries, Body, Stamp};
+use littleraft_core::message::{AppendEntries, Body, RequestHeader};
 use littleraft_core::{Entry, EntryKind, Input, LogId, Now, Raft, Restored, SnapshotMeta};
 
 use crate::peer::{config, message, voters};
@@ -28,9 +28,9 @@ fn replica(witness: bool) -> Raft {
     };
     let mut raft = Raft::new(config, restored, NOW).expect("timeouts should be valid");
     let append = AppendEntries {
-        stamp: Stamp::default(),
-        prev: LogId::default(),
-        committed: 0,
+        header: RequestHeader::default(),
+        prev_log: LogId::default(),
+        leader_commit: 0,
         compact_to: 0,
         time: 0,
         acknowledged: None,
@@ -58,7 +58,7 @@ fn messages_sent(raft: &mut Raft) -> Vec<Body> {
         let outputs = raft.outputs(NOW);
         messages_sent.extend(outputs.messages.into_iter().map(|message| message.body));
         messages_sent.extend(outputs.acknowledgement.map(|message| message.body));
-        match outputs.write.map(|write| write.number) {
+        match outputs.write.map(|write| write.id) {
             Some(write) => raft.step(NOW, Input::Synced(write)),
             None => return messages_sent,
         }

@@ -54,7 +54,7 @@ impl<M: RawStateMachine> Node<'_, M> {
 
     fn handle_applied(&mut self, core: &mut Core, applied: Applied) {
         let entries = applied.index.saturating_sub(self.applied.index);
-        let remaining = core.raft.committed().saturating_sub(applied.index);
+        let remaining = core.raft.commit_index().saturating_sub(applied.index);
         self.backlog
             .applied(core.now, entries, remaining, applied.index >= self.applying);
         self.applied = applied;

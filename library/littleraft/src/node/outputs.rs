@@ -69,7 +69,7 @@ impl<M: RawStateMachine> Node<'_, M> {
 
         let stop_reason = outputs.events.iter().find_map(stop_reason);
         self.report_events(core, outputs.events);
-        self.complete_requests(core, outputs.answers);
+        self.complete_requests(core, outputs.query_responses);
         self.stop_for_repair();
         core.is_removed = stop_reason == Some(StopReason::Removed);
         stop_reason.map_or(Ok(()), Err)

@@ -76,14 +76,14 @@ async fn attempt(
         members_version,
         ..Proposal::changes(changes)
     };
-    let (term, committed) = core.read(|core| (core.raft.term(), core.raft.committed()));
+    let (term, committed) = core.read(|core| (core.raft.term(), core.raft.commit_index()));
     let receipt = core.update(|core| core.propose_change(proposal));
     let appended = async {
         let receipt = receipt.await.map_err(|_| MembersError::Unknown)?;
         receipt.map_err(|rejection| to_error(rejection, members_version))
     };
     let overtaken = core.until(|Core { raft, .. }| {
-        if raft.term_at(raft.committed()) <= Some(term) {
+        if raft.term_at(raft.commit_index()) <= Some(term) {
             None
         } else if committed < raft.base().index {
             // A snapshot may cover the entry.
@@ -97,8 +97,8 @@ async fn attempt(
 }
 
 fn check_commit(raft: &Raft, position: LogId) -> Option<Result<(), MembersError>> {
-    let is_decided = position.index <= raft.committed();
-    match raft.term_at(position.index.min(raft.committed())) {
+    let is_decided = position.index <= raft.commit_index();
+    match raft.term_at(position.index.min(raft.commit_index())) {
         None => Some(Err(MembersError::Unknown)),
         Some(term) if is_decided && term == position.term => Some(Ok(())),
         Some(term) if is_decided || term > position.term => Some(Err(Unavailable::NoLeader.into())),

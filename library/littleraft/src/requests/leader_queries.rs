@@ -84,7 +84,7 @@ impl LeaderQueries {
             ticket: None,
             run: Box::new(move |machine: &M, _| {
                 let answer = contain_panic("handle_query", || machine.handle_query(&query));
-                reports.send(Report::Raft(Input::Answer(query, answer.ok())));
+                reports.send(Report::Raft(Input::QueryResponse(query, answer.ok())));
                 drop(permit);
                 None
             }),

@@ -104,7 +104,7 @@ impl<R: Send + 'static> Proposals<R> {
 
     /// Returns the time until which a busy leader collects commands for its next batch.
     pub(crate) fn batch_deadline(&self, core: &Core) -> Option<u64> {
-        let is_replicating = core.is_leader() && core.raft.committed() < core.raft.last().index;
+        let is_replicating = core.is_leader() && core.raft.commit_index() < core.raft.last().index;
         let open_until = self.batch.open_until(core.now.monotonic, self.unsent.len());
         open_until.filter(|_| is_replicating)
     }
@@ -124,7 +124,7 @@ impl<R: Send + 'static> Proposals<R> {
 
     /// Sends the commands that are due to the leader.
     pub(crate) fn send(&mut self, core: &mut Core) {
-        if core.raft.durable() >= core.raft.last().index {
+        if core.raft.durable_index() >= core.raft.last().index {
             self.batch.synced(core.now.monotonic);
         }
         if self.batch_deadline(core).is_some() {
@@ -162,7 +162,7 @@ impl<R: Send + 'static> Proposals<R> {
         self.sent.push_back(Attempt {
             number,
             index: None,
-            committed: core.raft.committed(),
+            committed: core.raft.commit_index(),
             submission,
         });
     }

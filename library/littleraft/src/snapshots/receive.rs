@@ -88,7 +88,7 @@ impl SnapshotReceiver {
                     SnapshotOutcome::Rejected
                 });
             let reply = InstallSnapshotReply {
-                number: chunk.number,
+                rpc_id: chunk.rpc_id,
                 outcome,
             };
             workers.report(Report::ChunkHandled(from, chunk.base.into(), reply));

@@ -178,26 +178,29 @@ impl<M: RawStateMachine> SnapshotSender<M> {
             let message =
                 match or(replies.next().map(TransferEvent::Reply), or(chunk, silence)).await {
                     TransferEvent::Reply(None) => return Ok(TransferOutcome::Removed),
-                    TransferEvent::Reply(Some(reply)) if !window.awaits(reply.number) => continue,
+                    TransferEvent::Reply(Some(reply)) if !window.awaits(reply.rpc_id) => continue,
                     TransferEvent::Reply(Some(reply)) => match reply.outcome {
                         SnapshotOutcome::Received => return Ok(TransferOutcome::Received),
                         SnapshotOutcome::Rejected => return Ok(TransferOutcome::Rejected),
                         SnapshotOutcome::NextOffset(offset) => {
-                            window.stored(host.monotonic(), reply.number, offset);
+                            window.stored(host.monotonic(), reply.rpc_id, offset);
                             source.release_before(offset);
                             continue;
                         }
                     },
                     TransferEvent::Chunk(chunk) => {
                         let number = self.core.update(|core| core.numbers.take());
-                        let chunk = InstallSnapshot { number, ..chunk? };
+                        let chunk = InstallSnapshot {
+                            rpc_id: number,
+                            ..chunk?
+                        };
                         window.sent(host.monotonic(), &chunk);
                         chunk_at = self.reserve_bandwidth(chunk.data.len());
                         chunk
                     }
                     // The probe reuses the number, so that only one of the two replies counts.
                     TransferEvent::Silence(number) => InstallSnapshot {
-                        number,
+                        rpc_id: number,
                         ..source.probe.clone()
                     },
                 };

@@ -110,7 +110,7 @@ impl Source {
         })?;
         Ok(Self {
             probe: InstallSnapshot {
-                number: 0,
+                rpc_id: 0,
                 base,
                 content,
                 offset: 0,

@@ -63,7 +63,7 @@ impl Window {
     pub(super) fn sent(&mut self, now: u64, chunk: &InstallSnapshot) {
         self.next_offset = (!chunk.done).then(|| chunk.end());
         self.in_flight.push_back(InFlight {
-            number: chunk.number,
+            number: chunk.rpc_id,
             sent_at: now,
             end: Some(chunk.end()),
         });

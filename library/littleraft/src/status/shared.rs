@@ -87,7 +87,7 @@ impl SharedStatus {
                 cluster_id: config.cluster,
                 revision: inner.status.revision,
                 digest_mismatch: inner.status.digest_mismatch,
-                applied: raft.applied(),
+                applied: raft.last_applied(),
                 repair: repair.clone(),
                 ..Status::new(config.id.replica, config.timing)
             };
@@ -406,11 +406,11 @@ impl Inner {
         let status = &mut self.status;
         let membership = raft.membership();
         status.last_index = raft.last().index;
-        status.durable = raft.durable();
+        status.durable = raft.durable_index();
         status.election_timeout = raft.election_timeout();
-        status.committed = raft.committed();
+        status.committed = raft.commit_index();
         status.is_voter = raft.is_committed_voter();
-        status.applied_term = raft.term_at(raft.applied()).unwrap_or(0);
+        status.applied_term = raft.term_at(raft.last_applied()).unwrap_or(0);
         status.followers.clear();
         let round_trips = &self.latency.round_trips;
         status

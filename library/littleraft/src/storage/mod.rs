@@ -124,11 +124,11 @@ impl Storage {
     /// Discards the log, which then continues after `base`.
     fn reset_log(&mut self, base: &SnapshotMeta) -> Result<(), StorageError> {
         let mut hard_state = self.restored.hard_state;
-        if base.position.term > hard_state.term {
-            hard_state.term = base.position.term;
-            hard_state.vote = None;
+        if base.position.term > hard_state.current_term {
+            hard_state.current_term = base.position.term;
+            hard_state.voted_for = None;
         }
-        hard_state.committed = base.position.index;
+        hard_state.commit_index = base.position.index;
         self.restored = Restored {
             hard_state,
             base: base.clone(),
@@ -140,7 +140,7 @@ impl Storage {
 
     fn write_base(&mut self) -> Result<(), StorageError> {
         self.append(&Write {
-            number: 0,
+            id: 0,
             hard_state: self.restored.hard_state,
             base: Some(Box::new(self.restored.base.clone())),
             entries: [].into(),

@@ -65,7 +65,7 @@ pub(crate) fn reconcile<M: RawStateMachine>(
         storage.reset_log(&at)?;
     }
     let hard_state = &mut storage.restored.hard_state;
-    hard_state.committed = hard_state.committed.max(applied);
+    hard_state.commit_index = hard_state.commit_index.max(applied);
     Ok((at, sessions))
 }
 

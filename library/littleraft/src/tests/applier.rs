@@ -60,11 +60,11 @@ fn install(env: &WorkerEnv, queue: &Queue, base: SnapshotMeta) {
 
 fn write_log(env: &mut WorkerEnv, base: Option<SnapshotMeta>, entries: &[Entry]) {
     let hard_state = HardState {
-        term: 1,
+        current_term: 1,
         ..HardState::default()
     };
     let write = Write {
-        number: 1,
+        id: 1,
         hard_state,
         base: base.map(Box::new),
         entries: entries.into(),

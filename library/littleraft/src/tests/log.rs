@@ -21,8 +21,8 @@ fn with_full_disk() -> Node<Store> {
 
 fn append(node: &mut Node<Store>, index: u64, bytes: usize) {
     let mut append = empty_append();
-    append.stamp.number = index;
-    append.prev = LogId::new(index - 1, u64::from(index > 1));
+    append.header.rpc_id = index;
+    append.prev_log = LogId::new(index - 1, u64::from(index > 1));
     append.entries = [command(index, vec![0; bytes])].into();
     node.receive(Body::AppendEntries(append));
 }

@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use littleraft_core::Codec;
-use littleraft_core::message::{AppendEntries, Body, Content, Forward, InstallSnapshot, Stamp};
+use littleraft_core::message::{
+    AppendEntries, Body, Content, Forward, InstallSnapshot, RequestHeader,
+};
 use littleraft_core::{Entry, EntryKind, LogId, Message, Rejection, SnapshotMeta, prefix_of};
 
 use super::fixture::{Node, Store, TICK, TIMEOUT, heartbeat, outcome, snapshot_at};
@@ -80,9 +82,9 @@ impl Follower {
             },
         );
         let append = AppendEntries {
-            stamp: Stamp::default(),
-            prev,
-            committed,
+            header: RequestHeader::default(),
+            prev_log: prev,
+            leader_commit: committed,
             compact_to: 0,
             time: 0,
             acknowledged: None,
@@ -135,7 +137,7 @@ impl Follower {
         };
         snapshot.write_to(&mut data).unwrap();
         let chunk = InstallSnapshot {
-            number: 1,
+            rpc_id: 1,
             base,
             content: Content::Streamed(1),
             offset: 0,

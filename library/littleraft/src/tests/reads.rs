@@ -64,7 +64,7 @@ fn read_is_served_after_a_slow_read_index() {
     node.advance(4 * SECOND);
     assert!(!pending.is_ready());
     node.receive(Body::ReadIndexReply {
-        number: number.unwrap(),
+        round: number.unwrap(),
         index: 0,
     });
     assert_eq!(outcome(pending), Ok(()));

@@ -160,7 +160,7 @@ fn raised_election_timeout_at_most_doubles_default_deadlines() {
     let requests = [with_timeout(TIMEOUT), ProposeOptions::new()]
         .map(|options| node.replica.propose_with("x".into(), options));
     let mut append = empty_append();
-    append.stamp.estimate = nanos(9 * SECOND);
+    append.header.timeout_estimate = nanos(9 * SECOND);
     node.receive(Body::AppendEntries(append));
     for (seconds, have_expired) in [(4, [false, false]), (5, [true, false]), (1, [true, true])] {
         node.advance(seconds * SECOND);

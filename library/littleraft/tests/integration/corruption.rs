@@ -121,7 +121,7 @@ fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
     fs::remove_dir_all(dir.path()).expect("deletes");
     // The maintenance after the write fails to create the next segment.
     let write = Write {
-        number: 1,
+        id: 1,
         hard_state: Default::default(),
         base: Some(Box::default()),
         entries: [].into(),

@@ -7,8 +7,8 @@ use littleraft::raw::Bytes;
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply, JoinRequest};
 use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, Content, Forward, Heartbeat,
-    InstallSnapshot, InstallSnapshotReply, Ping, RequestVote, RequestVoteReply, SnapshotOutcome,
-    Stamp, VoteKind,
+    InstallSnapshot, InstallSnapshotReply, Ping, RequestHeader, RequestVote, RequestVoteReply,
+    SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
     Change, ChangeError, Codec, Entry, EntryKind, LogId, Member, MemberId, Membership, Message,
@@ -17,12 +17,12 @@ use littleraft_core::{
 
 const ID: ReplicaId = ReplicaId(8);
 const POSITION: LogId = LogId { term: 9, index: 10 };
-const STAMP: Stamp = Stamp {
-    number: 11,
-    sent: 12,
-    round: 13,
-    estimate: 14,
-    allowance: 17,
+const HEADER: RequestHeader = RequestHeader {
+    rpc_id: 11,
+    sent_at: 12,
+    read_round: 13,
+    timeout_estimate: 14,
+    transfer_allowance: 17,
 };
 const TIMING: Timing = Timing {
     heartbeat: Duration::from_millis(15),
@@ -103,17 +103,17 @@ fn elections() -> Vec<Body> {
         let number = 41;
         let sent = 42;
         bodies.push(Body::RequestVote(RequestVote {
-            number,
-            sent,
-            estimate: 43,
+            rpc_id: number,
+            sent_at: sent,
+            timeout_estimate: 43,
             kind,
-            last: POSITION,
+            last_log: POSITION,
         }));
         bodies.push(Body::RequestVoteReply(RequestVoteReply {
-            number,
-            sent,
+            rpc_id: number,
+            sent_at: sent,
             kind,
-            granted: kind == VoteKind::PreVote,
+            vote_granted: kind == VoteKind::PreVote,
         }));
     }
     bodies
@@ -143,9 +143,9 @@ fn replication() -> Vec<Body> {
         }
     });
     let append = AppendEntries {
-        stamp: STAMP,
-        prev: POSITION,
-        committed: 53,
+        header: HEADER,
+        prev_log: POSITION,
+        leader_commit: 53,
         compact_to: 54,
         entries: entries.collect(),
         time: 55,
@@ -154,14 +154,14 @@ fn replication() -> Vec<Body> {
     let outcomes = [
         AppendOutcome::Matched(57),
         AppendOutcome::Rejected {
-            prev: 58,
+            prev_log_index: 58,
             hint: POSITION,
         },
         AppendOutcome::Heartbeat,
     ];
     let replies = outcomes.map(|outcome| {
         Body::AppendEntriesReply(AppendEntriesReply {
-            stamp: STAMP,
+            request: HEADER,
             promise: 59,
             is_eligible_to_lead: true,
             is_slow: false,
@@ -169,8 +169,8 @@ fn replication() -> Vec<Body> {
         })
     });
     let heartbeat = Heartbeat {
-        stamp: STAMP,
-        committed: 61,
+        header: HEADER,
+        leader_commit: 61,
     };
     [
         &[Body::AppendEntries(append), Body::Heartbeat(heartbeat)][..],
@@ -189,7 +189,7 @@ fn snapshots() -> Vec<Body> {
     ];
     let chunks = contents.map(|content| {
         Body::InstallSnapshot(Box::new(InstallSnapshot {
-            number: 74,
+            rpc_id: 74,
             base: base(),
             content,
             offset: 75,
@@ -204,7 +204,7 @@ fn snapshots() -> Vec<Body> {
     ];
     let replies = outcomes.map(|outcome| {
         Body::InstallSnapshotReply(InstallSnapshotReply {
-            number: 78,
+            rpc_id: 78,
             outcome,
         })
     });
@@ -235,12 +235,12 @@ fn requests() -> Vec<Body> {
         }),
         Body::ReadIndex(88),
         Body::ReadIndexReply {
-            number: 89,
+            round: 89,
             index: 90,
         },
         Body::Query(91, "92".into()),
-        Body::Answer(93, Some("94".into())),
-        Body::Answer(u64::MAX, None),
+        Body::QueryReply(93, Some("94".into())),
+        Body::QueryReply(u64::MAX, None),
     ]
 }
 

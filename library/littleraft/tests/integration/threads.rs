@@ -373,7 +373,7 @@ impl Cluster for Recording {
             numbers
                 .entry(message.to.replica)
                 .or_default()
-                .push(append.stamp.number);
+                .push(append.header.rpc_id);
         }
         self.link.send(to, message);
     }

@@ -299,9 +299,9 @@ fn witness_starts_with_membership_of_former_replica() {
         ..SnapshotMeta::default()
     };
     let write = Write {
-        number: 1,
+        id: 1,
         hard_state: HardState {
-            term: 1,
+            current_term: 1,
             ..HardState::default()
         },
         base: Some(Box::new(base)),

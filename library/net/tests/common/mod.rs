@@ -6,7 +6,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use littleraft_core::message::{AppendEntries, Body, Content, InstallSnapshot, Stamp};
+use littleraft_core::message::{AppendEntries, Body, Content, InstallSnapshot, RequestHeader};
 use littleraft_core::{Entry, EntryKind, LogId, MemberId, Message, SnapshotMeta};
 use littleraft_net::{Handler, Listener, Options, Rejection, Tcp};
 use littleraft_test_support::Watchdog;
@@ -167,12 +167,12 @@ pub fn append(from: u64, to: u64, number: u64, payload: Bytes) -> Message {
         payload,
     };
     let append = AppendEntries {
-        stamp: Stamp {
-            number,
-            ..Stamp::default()
+        header: RequestHeader {
+            rpc_id: number,
+            ..RequestHeader::default()
         },
-        prev: LogId::default(),
-        committed: 0,
+        prev_log: LogId::default(),
+        leader_commit: 0,
         compact_to: 0,
         time: 0,
         acknowledged: None,
@@ -183,7 +183,7 @@ pub fn append(from: u64, to: u64, number: u64, payload: Bytes) -> Message {
 
 pub fn chunk(from: u64, to: u64, offset: u64, data: Bytes) -> Message {
     let chunk = InstallSnapshot {
-        number: 1,
+        rpc_id: 1,
         base: SnapshotMeta::default(),
         content: Content::Streamed(1),
         offset,
@@ -196,7 +196,7 @@ pub fn chunk(from: u64, to: u64, offset: u64, data: Bytes) -> Message {
 pub fn number(message: &Message) -> u64 {
     match &message.body {
         Body::ReadIndex(number) => *number,
-        Body::AppendEntries(append) => append.stamp.number,
+        Body::AppendEntries(append) => append.header.rpc_id,
         Body::InstallSnapshot(chunk) => chunk.offset,
         other => panic!("unexpected message: {other:?}"),
     }

@@ -63,7 +63,7 @@ fn log_survives_many_segments_and_restarts() {
                     let log = model(&writes).tail;
                     let at = log[log.len() / 2].position;
                     let mut base = write_with_base(at.index, at.term);
-                    base.hard_state.term = start + 1;
+                    base.hard_state.current_term = start + 1;
                     base
                 }
                 _ => write(last + 1, 5, start + 1),

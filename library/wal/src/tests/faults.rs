@@ -284,8 +284,8 @@ fn vote_and_base_survive_compaction() {
     }
     let vote = Write {
         hard_state: HardState {
-            term: 42,
-            vote: Some(MemberId::new(3, 7)),
+            current_term: 42,
+            voted_for: Some(MemberId::new(3, 7)),
             ..HardState::default()
         },
         ..write(1, 0, 1)

@@ -49,11 +49,11 @@ pub(super) fn entry(index: u64, term: u64, payload: &[u8]) -> Entry {
 pub(super) fn write(first: u64, count: u64, term: u64) -> Write {
     let payload = format!("payload of term {term}");
     Write {
-        number: 0,
+        id: 0,
         hard_state: HardState {
-            term,
-            vote: Some(MemberId::new(term, 7)),
-            committed: first.saturating_sub(1),
+            current_term: term,
+            voted_for: Some(MemberId::new(term, 7)),
+            commit_index: first.saturating_sub(1),
             ..HardState::default()
         },
         base: None,

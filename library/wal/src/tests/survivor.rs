@@ -39,11 +39,11 @@ fn recovery_write() -> Write {
         payload,
     };
     Write {
-        number: 0,
+        id: 0,
         hard_state: HardState {
-            term: 9,
-            vote: Some(MemberId::new(2, 7)),
-            committed: 14,
+            current_term: 9,
+            voted_for: Some(MemberId::new(2, 7)),
+            commit_index: 14,
             ..HardState::default()
         },
         base: None,
@@ -222,7 +222,7 @@ fn recovered_replica_can_be_recovered_again() {
     let entries = Arc::make_mut(&mut again.entries);
     entries[0].position = LogId::new(18, 11);
     entries[1].position = LogId::new(19, 11);
-    again.hard_state.term = 11;
+    again.hard_state.current_term = 11;
     move_to(&disk, 0xc3, &again).expect("recovery should succeed");
     let (_wal, recovered) = open(&disk.after_power_cut()).expect("opens");
     assert_eq!(recovered.identity.cluster, 0xc3);

@@ -69,11 +69,11 @@ fn write_log(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>) -> Result<LogId> {
             entries.push(entry);
         }
         let hard_state = HardState {
-            term: last.term,
+            current_term: last.term,
             ..hard_state(u)?
         };
         let write = Write {
-            number: 0,
+            id: 0,
             hard_state,
             base: None,
             entries: entries.into(),
@@ -94,9 +94,9 @@ fn recover_cluster(u: &mut Unstructured<'_>, disk: &Arc<SimDisk>, last: LogId) -
     let mut entry = entry_at(u, next)?;
     entry.checksum = crc32c::crc32c(&entry.payload);
     let write = Write {
-        number: 0,
+        id: 0,
         hard_state: HardState {
-            term: next.term,
+            current_term: next.term,
             ..HardState::default()
         },
         base: None,
@@ -124,11 +124,11 @@ fn use_log(disk: &Arc<SimDisk>, is_forged: bool) {
     let read_from = base.index.saturating_add(1);
     drop(wal.reader().read(read_from, u64::MAX, 1 << 20));
     let hard_state = HardState {
-        term: u64::MAX,
+        current_term: u64::MAX,
         ..HardState::default()
     };
     let write = Write {
-        number: 0,
+        id: 0,
         hard_state,
         base: None,
         entries: [].into(),

@@ -97,7 +97,7 @@ impl Replica {
         loop {
             let out = self.raft.outputs(self.now);
             let mut inputs = Vec::new();
-            inputs.extend(out.write.map(|write| Input::Synced(write.number)));
+            inputs.extend(out.write.map(|write| Input::Synced(write.id)));
             inputs.extend(out.apply.last().map(Input::Applied));
             let whole = out.chunks.into_iter().filter(|(_, chunk)| chunk.done);
             inputs.extend(whole.map(|(_, chunk)| Input::SnapshotStored(chunk.base)));

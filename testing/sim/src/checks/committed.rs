@@ -88,15 +88,15 @@ impl Committed {
         let raft = step.raft;
         let seen = self.seen.entry((id, incarnation)).or_default();
         let from = (*seen + 1).max(raft.base().index);
-        ensure(raft.committed() >= *seen, "committed", || {
+        ensure(raft.commit_index() >= *seen, "committed", || {
             format!(
                 "commit index of {id} decreased from {seen} to {}",
-                raft.committed()
+                raft.commit_index()
             )
         })?;
-        *seen = raft.committed();
+        *seen = raft.commit_index();
         let mut new = Vec::new();
-        for index in from.max(1)..=raft.committed() {
+        for index in from.max(1)..=raft.commit_index() {
             let term = raft.term_at(index);
             let known = self.entries.get_mut(index as usize - 1);
             if let Some((committed, commit_term)) = known {

@@ -69,8 +69,8 @@ impl CoveragePoints {
         let seen = self.seen.entry(id).or_default();
         let was_leader = seen.state == Some(State::Leader) && seen.is_joint;
         *seen = Seen {
-            started_in: log.hard.term,
-            term: log.hard.term,
+            started_in: log.hard.current_term,
+            term: log.hard.current_term,
             ..Seen::default()
         };
         self.add(was_leader, "leader lost during joint membership");
@@ -117,7 +117,7 @@ impl CoveragePoints {
         };
         let durable = replica.durable.log().last();
         let is_syncing = durable != log.last();
-        let changes_term = write.hard_state.term > log.hard.term;
+        let changes_term = write.hard_state.current_term > log.hard.current_term;
         self.add(is_syncing && changes_term, "term change during sync");
         let base = write.base.as_ref();
         let is_joint = base.is_some_and(|base| base.membership.is_joint());
@@ -146,7 +146,7 @@ impl CoveragePoints {
                 }
                 Body::RequestVoteReply(reply) => {
                     let is_restart_term = message.term == before.started_in;
-                    let is_vote = reply.granted && reply.kind != VoteKind::PreVote;
+                    let is_vote = reply.vote_granted && reply.kind != VoteKind::PreVote;
                     self.add(
                         is_vote && is_restart_term,
                         "vote granted in the same term after restart",

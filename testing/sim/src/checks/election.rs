@@ -23,7 +23,7 @@ impl Election {
     pub(super) fn voted(&mut self, sends: &[Message]) {
         for message in sends {
             if let Body::RequestVoteReply(reply) = &message.body
-                && (reply.granted && reply.kind != VoteKind::PreVote)
+                && (reply.vote_granted && reply.kind != VoteKind::PreVote)
             {
                 self.votes.insert((message.term, message.from, message.to));
             }

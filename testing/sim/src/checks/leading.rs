@@ -73,7 +73,7 @@ impl Leading {
         if let Body::AppendEntriesReply(reply) = &message.body
             && leadership.term == message.term
         {
-            (peer.received_at, peer.estimate) = (now, reply.stamp.estimate);
+            (peer.received_at, peer.estimate) = (now, reply.request.timeout_estimate);
             if let AppendOutcome::Matched(index) = reply.outcome {
                 peer.matched = peer.matched.max(index);
             }
@@ -146,16 +146,16 @@ impl Leadership {
         let last = raft.last().index;
         let has = |id, index| {
             if id == raft.config().id {
-                raft.durable() >= index
+                raft.durable_index() >= index
             } else {
                 self.peer(id)
                     .is_some_and(|peer| (index..=last).contains(&peer.matched))
             }
         };
         let is_committable =
-            |index: u64| index > raft.committed() && raft.term_at(index) == Some(raft.term());
+            |index: u64| index > raft.commit_index() && raft.term_at(index) == Some(raft.term());
         let matched = self.peers.iter().map(|peer| peer.matched);
-        let overdue = matched.chain([raft.durable()]).find(|&index| {
+        let overdue = matched.chain([raft.durable_index()]).find(|&index| {
             is_committable(index) && has_quorum(raft.membership(), |id| has(id, index))
         });
         ensure(overdue.is_none(), "prompt commit", || {

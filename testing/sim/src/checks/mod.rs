@@ -211,7 +211,7 @@ impl Checks {
         // A single step can commit entries and then change the membership, so an entry may have
         // been committed under either the previous membership or a new membership.
         let mut members = Vec::new();
-        if step.raft.committed() > self.committed.last() {
+        if step.raft.commit_index() > self.committed.last() {
             members.push(replica.logical.membership().clone());
         }
         self.coverage_points.written(step, replica);
@@ -258,7 +258,10 @@ impl Checks {
         let disk = replica.durable.log();
         // Skip the check if the term on disk has advanced, because entries from the leader of the
         // later term may have overwritten the acknowledged entries in the same sync.
-        if sends.iter().all(|reply| reply.term < disk.hard.term) {
+        if sends
+            .iter()
+            .all(|reply| reply.term < disk.hard.current_term)
+        {
             Ok(())
         } else {
             persistence::check(sends, &disk)

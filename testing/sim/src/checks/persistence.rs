@@ -27,8 +27,9 @@ pub(super) fn check_vote(
     before: HardState,
     after: HardState,
 ) -> Result<(), Violation> {
-    let is_first = before.vote.is_none() || after.vote == before.vote;
-    let holds = after.term > before.term || after.term == before.term && is_first;
+    let is_first = before.voted_for.is_none() || after.voted_for == before.voted_for;
+    let holds = after.current_term > before.current_term
+        || after.current_term == before.current_term && is_first;
     ensure(holds, "one vote per term", || {
         format!(
             "hard state of {} changed from {before:?} to {after:?}",
@@ -38,18 +39,21 @@ pub(super) fn check_vote(
 }
 
 fn is_persisted(disk: &LogImage, message: &Message) -> bool {
-    let vote = disk.hard.vote.filter(|_| disk.hard.term == message.term);
+    let vote = disk
+        .hard
+        .voted_for
+        .filter(|_| disk.hard.current_term == message.term);
     let has_voted = |candidate| vote == Some(candidate);
     match &message.body {
         Body::RequestVote(vote) => vote.kind == VoteKind::PreVote || has_voted(message.from),
         Body::RequestVoteReply(reply) => {
-            reply.kind == VoteKind::PreVote || !reply.granted || has_voted(message.to)
+            reply.kind == VoteKind::PreVote || !reply.vote_granted || has_voted(message.to)
         }
         Body::AppendEntriesReply(reply) => match reply.outcome {
             AppendOutcome::Matched(index) => {
-                disk.hard.term >= message.term && disk.last().index >= index
+                disk.hard.current_term >= message.term && disk.last().index >= index
             }
-            AppendOutcome::Heartbeat => disk.hard.term >= message.term,
+            AppendOutcome::Heartbeat => disk.hard.current_term >= message.term,
             AppendOutcome::Rejected { .. } => true,
         },
         _ => true,

@@ -27,8 +27,8 @@ impl Progress {
             term: raft.term(),
             leader: raft.leader().map(|leader| leader.replica),
             last: raft.last().index,
-            durable: raft.durable(),
-            committed: raft.committed(),
+            durable: raft.durable_index(),
+            committed: raft.commit_index(),
             contact: if contact > started_at { contact } else { 0 },
         }
     }

@@ -123,7 +123,7 @@ impl StepOutputs {
             write: outputs.write.clone(),
             installs_snapshot: outputs.install.is_some(),
             fetches: outputs.fetch.clone(),
-            snapshot_probes: probes.map(|(from, chunk)| (*from, chunk.number)).collect(),
+            snapshot_probes: probes.map(|(from, chunk)| (*from, chunk.rpc_id)).collect(),
             events: outputs.events.clone(),
         }
     }

@@ -67,7 +67,7 @@ impl<M: Simulated> Running<M> {
     pub(crate) fn applied(&self) -> u64 {
         match &self.replica {
             AnyReplica::Full(replica) => replica.status().applied,
-            AnyReplica::Witness(_) => self.raft.committed().min(self.raft.durable()),
+            AnyReplica::Witness(_) => self.raft.commit_index().min(self.raft.durable_index()),
         }
     }
 
@@ -88,7 +88,7 @@ impl<M: Simulated> Running<M> {
             return None;
         };
         let previous = self.received_from.replace(message.to);
-        self.snapshot_probes.take(&(message.to, reply.number))?;
+        self.snapshot_probes.take(&(message.to, reply.rpc_id))?;
         let SnapshotOutcome::NextOffset(length) = reply.outcome else {
             return None;
         };

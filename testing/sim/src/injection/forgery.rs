@@ -36,13 +36,13 @@ pub(super) fn forge(world: &mut World<'_, impl Simulated>, id: u64) {
     } else {
         forged.term = highest;
         forged.body = Body::RequestVote(RequestVote {
-            sent: 0,
-            estimate: 0,
-            number: world.random.next(),
+            sent_at: 0,
+            timeout_estimate: 0,
+            rpc_id: world.random.next(),
             kind: world
                 .random
                 .pick(&[VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer]),
-            last: LogId::new(highest, highest),
+            last_log: LogId::new(highest, highest),
         });
     }
     world.reach("forged message delivered");

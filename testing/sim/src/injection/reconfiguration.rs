@@ -154,7 +154,7 @@ fn agree_on_membership(world: &World<'_, impl Simulated>, members: &[u64]) -> bo
             .members
             .iter()
             .any(|member| member.promote_when_caught_up);
-        (raft.durable() >= raft.committed() && is_complete).then_some(settled.version)
+        (raft.durable_index() >= raft.commit_index() && is_complete).then_some(settled.version)
     };
     let mut versions = members.iter().map(version);
     let first = versions.next().flatten();

@@ -54,7 +54,7 @@ fn shortest_log(world: &World<'_, impl Simulated>, healthy: &[u64]) -> u64 {
     };
     let running = healthy.iter().filter(is_member);
     let running = running.filter_map(|id| world.hosts[id].running.as_ref());
-    let durable = running.map(|replica| replica.raft().durable());
+    let durable = running.map(|replica| replica.raft().durable_index());
     durable.min().unwrap_or_default()
 }
 

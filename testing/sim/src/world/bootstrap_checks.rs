@@ -110,7 +110,7 @@ impl<M: Simulated> World<'_, M> {
         let running = self.hosts[&id].running.as_ref();
         let raft = running.expect("replica should be running").raft();
         let cluster = raft.config().cluster;
-        let has_committed = raft.term_at(raft.committed()) == Some(raft.term());
+        let has_committed = raft.term_at(raft.commit_index()) == Some(raft.term());
         if !has_committed || !self.bootstrap.committed.insert(cluster) {
             return;
         }

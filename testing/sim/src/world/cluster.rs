@@ -78,7 +78,7 @@ impl<M: Simulated> World<'_, M> {
     pub(crate) fn is_replaced(&self, id: u64) -> bool {
         let running = self.hosts[&id].running.as_ref();
         let is_lagging =
-            running.is_some_and(|replica| replica.raft().committed() < self.checks.committed());
+            running.is_some_and(|replica| replica.raft().commit_index() < self.checks.committed());
         is_lagging && self.claims_leadership(id) && self.leader().is_some_and(|newest| newest != id)
     }
 
@@ -167,7 +167,8 @@ impl<M: Simulated> World<'_, M> {
             Some(Some(running)) => {
                 // Require the membership to be durable, because it could otherwise be lost in a
                 // crash.
-                let raft = Some(running.raft()).filter(|raft| raft.durable() >= raft.committed());
+                let raft =
+                    Some(running.raft()).filter(|raft| raft.durable_index() >= raft.commit_index());
                 raft.and_then(Raft::settled_membership) == Some(newest)
             }
             Some(None) => *member != id && self.hosts[member].durable.log().membership() == newest,

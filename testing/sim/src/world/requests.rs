@@ -27,7 +27,7 @@ impl<M: Simulated> World<'_, M> {
         }
         let is_slow = host.is_slow || host.was_slow_in == Some(host.start);
         let has_backlog = |running: &Running<M>| {
-            running.raft().applied() < running.raft().last().index
+            running.raft().last_applied() < running.raft().last().index
                 || running.leader_tasks.is_some()
                 || self.clients.has_proposals_at(id)
         };

@@ -28,7 +28,7 @@ impl<M: Simulated> World<'_, M> {
     /// replies must not confirm later reads, because another leader may be elected in the meantime.
     pub(super) fn pause_in_round(&mut self, id: u64, sends: &[Message]) {
         let rounds = sends.iter().filter_map(|message| match &message.body {
-            Body::Heartbeat(heartbeat) => Some(heartbeat.stamp.round),
+            Body::Heartbeat(heartbeat) => Some(heartbeat.header.read_round),
             _ => None,
         });
         let round = rounds.max().unwrap_or(0);
@@ -90,7 +90,7 @@ impl<M: Simulated> World<'_, M> {
             return;
         };
         let members = raft.membership().clone();
-        let committed = raft.committed();
+        let committed = raft.commit_index();
         let ours = side_of(leader, &members, &mut self.random);
         self.reach(Fault::TornChange.name());
         self.log_event(format!(
@@ -104,7 +104,7 @@ impl<M: Simulated> World<'_, M> {
     /// Records a coverage point if the other side committed entries during the partition.
     pub(crate) fn end_of_partition(&mut self, leader: u64, committed: u64) {
         let running = self.hosts[&leader].running.as_ref();
-        let ours = running.map_or(committed, |replica| replica.raft().committed());
+        let ours = running.map_or(committed, |replica| replica.raft().commit_index());
         if ours == committed && self.checks.committed() > committed {
             self.reach("other partition committed during membership change");
         }

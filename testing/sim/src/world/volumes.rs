@@ -101,7 +101,7 @@ impl<M: Simulated> World<'_, M> {
         };
         let raft = running.raft();
         if raft.config().cluster == self.cluster {
-            let stored = raft.committed().min(raft.durable());
+            let stored = raft.commit_index().min(raft.durable_index());
             let volume = self.volume(id);
             volume.stored = volume.stored.max(stored);
         }

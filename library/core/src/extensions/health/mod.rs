@@ -8,7 +8,7 @@ mod stalls;
 pub(crate) use stalls::{FailedTerms, StallDetector};
 
 use crate::figure2::leader::Progress;
-use crate::figure2::server::Common;
+use crate::figure2::server::Server;
 use crate::message::AppendEntriesReply;
 use crate::{MemberId, Rejection};
 
@@ -62,8 +62,8 @@ impl PeerHealth {
 }
 
 /// Returns whether the follower `id` could become the next leader once it has caught up.
-pub(crate) fn could_take_over(common: &Common, id: MemberId, peer: &Progress) -> bool {
-    common.membership().may_lead(id)
+pub(crate) fn could_take_over(server: &Server, id: MemberId, peer: &Progress) -> bool {
+    server.membership().may_lead(id)
         && peer.health.is_eligible_to_lead
-        && peer.link.is_in_contact(common)
+        && peer.link.is_in_contact(server)
 }

@@ -3,7 +3,7 @@
 use crate::extensions::health::could_take_over;
 use crate::extensions::timeouts::{STALL_TIMEOUTS, TIMEOUT_MAX};
 use crate::figure2::leader::{Peers, Progress, reached_by_quorum};
-use crate::figure2::server::Common;
+use crate::figure2::server::Server;
 use crate::{MemberId, StepDown};
 
 /// The number of configured election timeouts after which a lagging disk counts as hung. The leader
@@ -20,35 +20,35 @@ pub(crate) struct StallDetector {
 }
 
 impl StallDetector {
-    pub(crate) fn new(common: &Common) -> Self {
+    pub(crate) fn new(server: &Server) -> Self {
         Self {
-            committed_at: common.now.monotonic,
+            committed_at: server.now.monotonic,
             disk_lag: None,
         }
     }
 
-    pub(crate) fn record_commit(&mut self, common: &Common) {
-        self.committed_at = common.now.monotonic;
+    pub(crate) fn record_commit(&mut self, server: &Server) {
+        self.committed_at = server.now.monotonic;
     }
 
     /// Returns the reason for stepping down if the leader has stalled. `term_start` is the first
     /// index of its term.
     pub(crate) fn check(
         &mut self,
-        common: &Common,
+        server: &Server,
         peers: &Peers,
         term_start: u64,
     ) -> Option<StepDown> {
-        let now = common.now.monotonic;
-        if common.commit_index == common.log.last().index {
+        let now = server.now.monotonic;
+        if server.commit_index == server.log.last().index {
             self.committed_at = now;
         }
-        let advanced_at = quorum_advanced_at(common, peers, term_start);
+        let advanced_at = quorum_advanced_at(server, peers, term_start);
         let progress_at = self.committed_at.max(advanced_at);
-        let progress_at = progress_at.min(successor_waits_since(common, peers));
-        if self.is_disk_hung(common) {
+        let progress_at = progress_at.min(successor_waits_since(server, peers));
+        if self.is_disk_hung(server) {
             Some(StepDown::HungDisk)
-        } else if now >= progress_at + STALL_TIMEOUTS * common.election_timeout() {
+        } else if now >= progress_at + STALL_TIMEOUTS * server.election_timeout() {
             Some(StepDown::NoProgress)
         } else {
             None
@@ -58,14 +58,14 @@ impl StallDetector {
     /// Records the commit index if the leader's own disk has not synced up to that index yet. The
     /// record is cleared as soon as the disk reaches the recorded index, so that a disk that always
     /// lags slightly is not treated as hung.
-    fn is_disk_hung(&mut self, common: &Common) -> bool {
-        let now = common.now.monotonic;
-        let durable = common.log.durable();
+    fn is_disk_hung(&mut self, server: &Server) -> bool {
+        let now = server.now.monotonic;
+        let durable = server.log.durable_index();
         self.disk_lag.take_if(|(index, _)| *index <= durable);
-        if common.commit_index > durable {
-            self.disk_lag.get_or_insert((common.commit_index, now));
+        if server.commit_index > durable {
+            self.disk_lag.get_or_insert((server.commit_index, now));
         }
-        let limit = HUNG_DISK_TIMEOUTS * common.config.timing.election_nanos();
+        let limit = HUNG_DISK_TIMEOUTS * server.config.timing.election_nanos();
         self.disk_lag.is_some_and(|(_, since)| now >= since + limit)
     }
 
@@ -85,13 +85,13 @@ pub(crate) struct FailedTerms(u64);
 impl FailedTerms {
     /// Returns how long a leader that steps down lets the followers elect a successor. They may be
     /// far apart, so the delay doubles with each term that it has led in vain.
-    pub(crate) fn campaign_delay(&mut self, common: &Common, peers: &Peers) -> u64 {
-        if !followers_form_quorum(common, peers) {
+    pub(crate) fn campaign_delay(&mut self, server: &Server, peers: &Peers) -> u64 {
+        if !followers_form_quorum(server, peers) {
             return 0;
         }
-        let committed_term = common.log.term_at(common.commit_index).unwrap_or(0);
-        self.0 = (self.0 + 1).min(common.current_term - committed_term);
-        let timeouts = peers.values().map(|peer| peer.link.timeout(common));
+        let committed_term = server.log.term_at(server.commit_index).unwrap_or(0);
+        self.0 = (self.0 + 1).min(server.current_term - committed_term);
+        let timeouts = peers.values().map(|peer| peer.link.timeout(server));
         let longest = timeouts.fold(0, u64::max);
         longest.saturating_mul(1 << self.0.min(16)).min(TIMEOUT_MAX)
     }
@@ -99,16 +99,16 @@ impl FailedTerms {
 
 /// Returns the time at which a quorum was last receiving data, or the current time if a quorum
 /// already has the next entry to commit.
-fn quorum_advanced_at(common: &Common, peers: &Peers, term_start: u64) -> u64 {
-    let now = common.now.monotonic;
+fn quorum_advanced_at(server: &Server, peers: &Peers, term_start: u64) -> u64 {
+    let now = server.now.monotonic;
     // An entry from an earlier term cannot be committed on its own.
-    let next = term_start.max(common.commit_index + 1);
+    let next = term_start.max(server.commit_index + 1);
     // Count the leader toward the quorum, except when its disk lacks the next entry and the
     // followers form a quorum on their own. The exception exists because a different leader would
     // then be able to commit.
-    let counts = common.log.durable() >= next || !followers_form_quorum(common, peers);
+    let counts = server.log.durable_index() >= next || !followers_form_quorum(server, peers);
     let own = if counts { now } else { 0 };
-    reached_by_quorum(common, peers, own, |peer| {
+    reached_by_quorum(server, peers, own, |peer| {
         if peer.match_index >= next {
             now
         } else if counts {
@@ -122,17 +122,17 @@ fn quorum_advanced_at(common: &Common, peers: &Peers, term_start: u64) -> u64 {
 
 /// Returns the time at which an ineligible leader started waiting for its disk to read the entries
 /// that a successor needs. Returns the current time if the leader is not waiting.
-fn successor_waits_since(common: &Common, peers: &Peers) -> u64 {
+fn successor_waits_since(server: &Server, peers: &Peers) -> u64 {
     let waits = |id: MemberId, peer: &Progress| {
-        could_take_over(common, id, peer) && peer.is_fetching() && !common.is_eligible_to_lead()
+        could_take_over(server, id, peer) && peer.is_fetching() && !server.is_eligible_to_lead()
     };
     let waiting = peers.iter().filter(|(id, peer)| waits(**id, peer));
     let since = waiting.map(|(_, peer)| peer.link.progress_at()).min();
-    since.unwrap_or(common.now.monotonic)
+    since.unwrap_or(server.now.monotonic)
 }
 
-fn followers_form_quorum(common: &Common, peers: &Peers) -> bool {
-    let is_in_contact = |peer: &Progress| peer.link.is_in_contact(common);
-    let membership = common.membership();
+fn followers_form_quorum(server: &Server, peers: &Peers) -> bool {
+    let is_in_contact = |peer: &Progress| peer.link.is_in_contact(server);
+    let membership = server.membership();
     membership.has_quorum_of(|id| peers.get(&id).is_some_and(is_in_contact))
 }

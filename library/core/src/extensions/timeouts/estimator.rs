@@ -51,13 +51,13 @@ impl Estimator {
         self.estimate.max(timing.election_nanos())
     }
 
-    /// Raises the estimate if the reply to a request that was `sent` at that time is late.
+    /// Raises the estimate if the reply to a request that was sent at `sent_at` is late.
     ///
     /// One burst of late replies, as after a pause, has no effect on a fast network, because it
     /// raises the estimate only to the configured timeout.
-    pub(crate) fn raise(&mut self, now: u64, sent: u64, timing: Timing) {
-        let required = required(now, sent);
-        if required > self.estimate && Some(sent) >= self.raised_at {
+    pub(crate) fn raise(&mut self, now: u64, sent_at: u64, timing: Timing) {
+        let required = required(now, sent_at);
+        if required > self.estimate && Some(sent_at) >= self.raised_at {
             let limit = self.doubled(timing);
             (self.estimate, self.raised_at) = (required.min(limit), Some(now));
         }
@@ -88,8 +88,8 @@ impl Estimator {
     }
 
     /// Lowers the estimate if a reply is early. `elapsed` is the time since the previous sample.
-    pub(crate) fn lower(&mut self, now: u64, sent: u64, elapsed: u64) {
-        self.decay(required(now, sent), elapsed);
+    pub(crate) fn lower(&mut self, now: u64, sent_at: u64, elapsed: u64) {
+        self.decay(required(now, sent_at), elapsed);
     }
 
     fn decay(&mut self, target: u64, elapsed: u64) {
@@ -98,8 +98,8 @@ impl Estimator {
     }
 }
 
-fn required(now: u64, sent: u64) -> u64 {
-    now.saturating_sub(sent).min(TIMEOUT_MAX / ROUND_TRIPS) * ROUND_TRIPS
+fn required(now: u64, sent_at: u64) -> u64 {
+    now.saturating_sub(sent_at).min(TIMEOUT_MAX / ROUND_TRIPS) * ROUND_TRIPS
 }
 
 #[cfg(test)]

@@ -2,8 +2,8 @@
 
 use super::estimator::{Estimator, ROUND_TRIPS};
 use crate::figure2::leader::{Peers, reached_by_quorum};
-use crate::figure2::server::Common;
-use crate::message::{Body, Stamp};
+use crate::figure2::server::Server;
+use crate::message::{Body, RequestHeader};
 use crate::{Entry, Message, Now};
 
 /// The number of election timeouts after which replication without progress counts as stalled.
@@ -15,7 +15,7 @@ const BANDWIDTH_MIN: u64 = 16 << 10;
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Link {
     estimator: Estimator,
-    /// See [`Stamp::allowance`].
+    /// See [`RequestHeader::transfer_allowance`].
     allowance: Estimator,
     /// The arrival time of the follower's latest reply.
     last_contact: u64,
@@ -46,10 +46,10 @@ impl Link {
     }
 
     /// Creates a link for a new leader, which starts from the estimate that it had as a candidate.
-    pub(crate) fn with_estimate(common: &Common) -> Self {
+    pub(crate) fn with_estimate(server: &Server) -> Self {
         Self {
-            estimator: Estimator::new(common.timeouts.estimate()),
-            ..Self::new(common.now.monotonic)
+            estimator: Estimator::new(server.timeouts.estimate()),
+            ..Self::new(server.now.monotonic)
         }
     }
 
@@ -62,62 +62,63 @@ impl Link {
         }
     }
 
-    /// Returns the stamp for a new request.
-    pub(crate) fn next_stamp(&self, common: &mut Common) -> Stamp {
-        Stamp {
-            number: common.outbox.next_number(),
-            sent: common.now.monotonic,
-            round: common.reads.latest_round(),
-            estimate: self.estimator.estimate(),
-            allowance: self.allowance.estimate(),
+    /// Returns the header for a new request.
+    pub(crate) fn next_header(&self, server: &mut Server) -> RequestHeader {
+        RequestHeader {
+            rpc_id: server.next_rpc_id(),
+            sent_at: server.now.monotonic,
+            read_round: server.reads.latest_round(),
+            timeout_estimate: self.estimator.estimate(),
+            transfer_allowance: self.allowance.estimate(),
         }
     }
 
-    /// Records a reply to a request that was `sent` at that time. Even a late reply is a contact.
-    pub(crate) fn record_reply(&mut self, common: &Common, sent: u64) {
-        let now = common.now.monotonic;
-        if !self.is_in_contact(common) {
+    /// Records a reply to a request that was sent at `sent_at`. Even a late reply is a contact.
+    pub(crate) fn record_reply(&mut self, server: &Server, sent_at: u64) {
+        let now = server.now.monotonic;
+        if !self.is_in_contact(server) {
             // The follower has just reconnected, so give it time to make progress.
             (self.progress_at, self.lost_at) = (now, None);
         }
         self.estimator.skip_first_round_trip(now);
         // A reply that was overtaken has waited for the disk, and not for the network.
-        if sent > self.confirmed_at {
-            self.estimator.raise(now, sent, common.config.timing);
-            self.estimator.lower(now, sent, sent - self.confirmed_at);
+        if sent_at > self.confirmed_at {
+            self.estimator.raise(now, sent_at, server.config.timing);
+            self.estimator
+                .lower(now, sent_at, sent_at - self.confirmed_at);
             let transfer = self.transfer_until.saturating_sub(now);
             let explained = self.estimator.estimate().min(transfer);
-            self.allowance.adopt(explained, sent - self.confirmed_at);
-            self.confirmed_at = sent;
+            self.allowance.adopt(explained, sent_at - self.confirmed_at);
+            self.confirmed_at = sent_at;
         }
         self.last_contact = now;
     }
 
     /// Records that `bytes` were sent while no other data was in flight.
-    pub(crate) fn begin_transfer(&mut self, common: &Common, bytes: usize) {
-        let now = common.now.monotonic;
-        let timeout = self.timeout(common);
+    pub(crate) fn begin_transfer(&mut self, server: &Server, bytes: usize) {
+        let now = server.now.monotonic;
+        let timeout = self.timeout(server);
         if self.lost_at.is_none_or(|at| now < at + timeout) {
             self.transfer_until = now + transfer_time(bytes);
         }
     }
 
     /// Records that the follower has received data, and that `bytes` are the next to arrive.
-    pub(crate) fn continue_transfer(&mut self, common: &Common, bytes: usize) {
+    pub(crate) fn continue_transfer(&mut self, server: &Server, bytes: usize) {
         self.lost_at = None;
-        self.transfer_until = common.now.monotonic + transfer_time(bytes);
+        self.transfer_until = server.now.monotonic + transfer_time(bytes);
     }
 
-    /// Records that a request that was `sent` at that time has advanced the match index.
-    pub(crate) fn record_advance(&mut self, common: &Common, sent: u64, next_bytes: usize) {
-        self.advanced_at = self.advanced_at.max(Some(sent));
-        self.progress_at = common.now.monotonic;
-        self.continue_transfer(common, next_bytes);
+    /// Records that a request that was sent at `sent_at` has advanced the match index.
+    pub(crate) fn record_advance(&mut self, server: &Server, sent_at: u64, next_bytes: usize) {
+        self.advanced_at = self.advanced_at.max(Some(sent_at));
+        self.progress_at = server.now.monotonic;
+        self.continue_transfer(server, next_bytes);
     }
 
     /// Records that recent messages may have been lost.
-    pub(crate) fn record_loss(&mut self, common: &Common, is_data_in_flight: bool) {
-        let now = common.now.monotonic;
+    pub(crate) fn record_loss(&mut self, server: &Server, is_data_in_flight: bool) {
+        let now = server.now.monotonic;
         if is_data_in_flight {
             self.lost_at.get_or_insert(now);
         }
@@ -125,8 +126,8 @@ impl Link {
     }
 
     /// Returns the follower's effective election timeout, in nanoseconds.
-    pub(crate) fn timeout(&self, common: &Common) -> u64 {
-        self.estimator.timeout(common.config.timing)
+    pub(crate) fn timeout(&self, server: &Server) -> u64 {
+        self.estimator.timeout(server.config.timing)
     }
 
     /// Returns the recent maximum of the round-trip time, in nanoseconds.
@@ -135,21 +136,21 @@ impl Link {
     }
 
     /// Returns whether the follower has replied within the last election timeout.
-    pub(crate) fn is_in_contact(&self, common: &Common) -> bool {
-        common.now.monotonic < self.last_contact + self.timeout(common)
+    pub(crate) fn is_in_contact(&self, server: &Server) -> bool {
+        server.now.monotonic < self.last_contact + self.timeout(server)
     }
 
     /// Returns whether the follower is in contact, or a transfer may explain its silence. A large
     /// message can fill a router's queue, which then drops the heartbeats.
-    fn may_be_reachable(&self, common: &Common) -> bool {
-        let limit = self.last_contact + STALL_TIMEOUTS * self.timeout(common);
-        self.is_in_contact(common) || common.now.monotonic < self.transfer_until.min(limit)
+    fn may_be_reachable(&self, server: &Server) -> bool {
+        let limit = self.last_contact + STALL_TIMEOUTS * self.timeout(server);
+        self.is_in_contact(server) || server.now.monotonic < self.transfer_until.min(limit)
     }
 
     /// Returns whether the follower has made no progress for a long time.
-    pub(crate) fn is_stalled(&self, common: &Common) -> bool {
+    pub(crate) fn is_stalled(&self, server: &Server) -> bool {
         let since = self.progress_at.max(self.transfer_until);
-        common.now.monotonic >= since + STALL_TIMEOUTS * self.timeout(common)
+        server.now.monotonic >= since + STALL_TIMEOUTS * self.timeout(server)
     }
 
     /// Returns the last time at which the follower may have been receiving data.
@@ -194,22 +195,22 @@ pub(crate) struct LateEntries {
 }
 
 impl LateEntries {
-    pub(crate) fn detect(&mut self, common: &Common, peers: &mut Peers, message: &Message) {
+    pub(crate) fn detect(&mut self, server: &Server, peers: &mut Peers, message: &Message) {
         let Body::AppendEntries(request) = &message.body else {
             return;
         };
-        if message.term >= common.current_term || self.has_raised {
+        if message.term >= server.current_term || self.has_raised {
             return;
         }
         let bytes = request.entries.iter().map(Entry::bytes).sum();
-        if transfer_time(bytes) > common.election_timeout() {
+        if transfer_time(bytes) > server.election_timeout() {
             self.has_raised = true;
             // Any follower may be the next leader, so all of them need the longest timeout.
             let estimates = peers.values().map(|peer| peer.link.estimator.estimate());
             let longest = estimates.max().unwrap_or(0);
             for link in peers.values_mut().map(|peer| &mut peer.link) {
                 link.estimator
-                    .raise_to_double(longest, common.config.timing);
+                    .raise_to_double(longest, server.config.timing);
                 link.allowance = link.estimator;
             }
         }
@@ -218,8 +219,8 @@ impl LateEntries {
 
 /// Excludes a pause of this process from the round-trip times. A running leader has an input in
 /// every heartbeat interval, so a gap of an election timeout is not caused by the network.
-pub(crate) fn detect_pause(common: &Common, peers: &mut Peers, now: Now) {
-    if now.monotonic >= common.now.monotonic + common.config.timing.election_nanos() {
+pub(crate) fn detect_pause(server: &Server, peers: &mut Peers, now: Now) {
+    if now.monotonic >= server.now.monotonic + server.config.timing.election_nanos() {
         for peer in peers.values_mut() {
             peer.link.estimator.skip_round_trip(now.monotonic);
         }
@@ -227,10 +228,10 @@ pub(crate) fn detect_pause(common: &Common, peers: &mut Peers, now: Now) {
 }
 
 /// Returns the estimate for the nearest quorum that may be reachable, or `None` if there is none.
-pub(crate) fn estimate_for_quorum(common: &Common, peers: &Peers) -> Option<u64> {
+pub(crate) fn estimate_for_quorum(server: &Server, peers: &Peers) -> Option<u64> {
     // A quorum selects the highest values, so negate the estimates.
-    let negated = reached_by_quorum(common, peers, u64::MAX, |peer| {
-        if peer.link.may_be_reachable(common) {
+    let negated = reached_by_quorum(server, peers, u64::MAX, |peer| {
+        if peer.link.may_be_reachable(server) {
             !peer.link.estimator.estimate()
         } else {
             0

@@ -17,8 +17,8 @@ pub(crate) use estimator::TIMEOUT_MAX;
 pub(crate) use link::{LateEntries, Link, STALL_TIMEOUTS, detect_pause, estimate_for_quorum};
 pub(crate) use source::TimingSource;
 
-use crate::figure2::server::Common;
-use crate::message::Stamp;
+use crate::figure2::server::Server;
+use crate::message::RequestHeader;
 use crate::{MemberId, Timing};
 use estimator::{Estimator, ROUND_TRIPS};
 
@@ -52,14 +52,14 @@ impl Timeouts {
         (self.leaderless_terms, self.crash) = (0, None);
     }
 
-    /// Records a request from the leader. `newest` is its stamp unless it was overtaken, and
+    /// Records a request from the leader. `newest` is its header unless it was overtaken, and
     /// `elapsed` is the time since the previous request.
-    pub(crate) fn follow_leader(&mut self, newest: Option<Stamp>, elapsed: u64) {
+    pub(crate) fn follow_leader(&mut self, newest: Option<RequestHeader>, elapsed: u64) {
         self.record_leader();
-        if let Some(stamp) = newest {
+        if let Some(header) = newest {
             let round_trip = self.peer_round_trip.unwrap_or(u64::MAX);
-            self.estimator.adopt(stamp.estimate, elapsed);
-            self.estimator.limit(round_trip, stamp.allowance);
+            self.estimator.adopt(header.timeout_estimate, elapsed);
+            self.estimator.limit(round_trip, header.transfer_allowance);
         }
     }
 
@@ -68,9 +68,9 @@ impl Timeouts {
         self.estimator.adopt(estimate, 0);
     }
 
-    /// Measures the reply to a vote request that was `sent` at that time.
-    pub(crate) fn measure_vote(&mut self, timing: Timing, now: u64, sent: u64) {
-        self.estimator.raise(now, sent, timing);
+    /// Measures the reply to a vote request that was sent at `sent_at`.
+    pub(crate) fn measure_vote(&mut self, timing: Timing, now: u64, sent_at: u64) {
+        self.estimator.raise(now, sent_at, timing);
     }
 
     pub(crate) fn set_estimate(&mut self, estimate: u64) {
@@ -126,16 +126,16 @@ impl Timeouts {
 /// Schedules an election after the crash of `leader`, at `start` or later. The voters take turns by
 /// ID, one round trip apart, to avoid a split vote. The first one waits briefly for the others to
 /// detect the crash.
-pub(crate) fn schedule_early_election(common: &mut Common, leader: MemberId, start: u64) {
-    common.timeouts.crash = Some((leader, start + common.election_timeout()));
-    let members = common.membership();
-    let timing = common.config.timing;
-    let is_eligible = common.is_eligible_to_lead();
+pub(crate) fn schedule_early_election(server: &mut Server, leader: MemberId, start: u64) {
+    server.timeouts.crash = Some((leader, start + server.election_timeout()));
+    let members = server.membership();
+    let timing = server.config.timing;
+    let is_eligible = server.is_eligible_to_lead();
     let is_earlier = |id: &MemberId| {
-        *id != leader && members.may_lead(*id) && (*id < common.config.id || !is_eligible)
+        *id != leader && members.may_lead(*id) && (*id < server.config.id || !is_eligible)
     };
     let rank = members.voting_ids().filter(is_earlier).count() as u64;
-    let turn = common.timeouts.next_election(timing, start) / ROUND_TRIPS;
+    let turn = server.timeouts.next_election(timing, start) / ROUND_TRIPS;
     let detection = timing.election_nanos() / DETECTION_SPEEDUP;
-    common.election_timer.start(start + detection + rank * turn);
+    server.election_timer.start(start + detection + rank * turn);
 }

@@ -3,7 +3,7 @@
 use core::mem;
 
 use crate::Timing;
-use crate::figure2::server::Common;
+use crate::figure2::server::Server;
 
 /// Selects the cluster-wide timeouts from the membership, or this replica's own if it has none.
 #[derive(Clone, Debug, Hash)]
@@ -24,18 +24,18 @@ impl TimingSource {
     }
 
     /// Sets this replica's own timeouts, unless they are invalid.
-    pub(crate) fn set_own(&mut self, common: &mut Common, timing: Timing) {
+    pub(crate) fn set_own(&mut self, server: &mut Server, timing: Timing) {
         if timing.check().is_ok() {
             self.own = timing;
-            self.apply(common, timing);
+            self.apply(server, timing);
         }
     }
 
     /// Applies the timeouts of the membership in effect, if they have changed.
-    pub(crate) fn follow_membership(&mut self, common: &mut Common) {
-        let cluster = common.membership().timing;
+    pub(crate) fn follow_membership(&mut self, server: &mut Server) {
+        let cluster = server.membership().timing;
         if mem::replace(&mut self.cluster, cluster) != cluster {
-            self.apply(common, cluster.unwrap_or(self.own));
+            self.apply(server, cluster.unwrap_or(self.own));
         }
     }
 
@@ -47,15 +47,15 @@ impl TimingSource {
     ///
     /// If the election timeout is shortened, the leader needs a grace period, because the followers
     /// have so far replied only at the old heartbeat interval.
-    fn apply(&mut self, common: &mut Common, timing: Timing) {
-        let by_old_timing = common.last_contact + common.config.timing.election_nanos();
-        let by_new_timing = common.now.monotonic + timing.election_nanos();
+    fn apply(&mut self, server: &mut Server, timing: Timing) {
+        let by_old_timing = server.last_contact + server.config.timing.election_nanos();
+        let by_new_timing = server.now.monotonic + timing.election_nanos();
         self.grace_until = by_old_timing.min(by_new_timing);
-        common.config.timing = timing;
-        if common.election_timer.0.is_some() {
-            common.reset_election_timer();
+        server.config.timing = timing;
+        if server.election_timer.0.is_some() {
+            server.reset_election_timer();
         }
-        common.schedule_heartbeat();
+        server.schedule_heartbeat();
     }
 
     /// See [`Raft::fingerprint`](crate::Raft::fingerprint).

@@ -7,10 +7,10 @@ fn timeouts<const N: usize>(round_trips: [u64; N]) -> [u64; N] {
     let mut estimator = Estimator::default();
     let mut now = 0;
     round_trips.map(|round_trip| {
-        let sent = now;
+        let sent_at = now;
         now += round_trip * MILLI;
-        estimator.raise(now, sent, Timing::default());
-        estimator.lower(now, sent, now - sent);
+        estimator.raise(now, sent_at, Timing::default());
+        estimator.lower(now, sent_at, now - sent_at);
         estimator.timeout(Timing::default()) / MILLI
     })
 }
@@ -34,8 +34,8 @@ fn timeout_falls_with_early_replies() {
 #[test]
 fn burst_of_late_replies_counts_once() {
     let mut estimator = Estimator::default();
-    for sent in 0..20 {
-        estimator.raise(5_000 * MILLI, sent * MILLI, Timing::default());
+    for sent_at in 0..20 {
+        estimator.raise(5_000 * MILLI, sent_at * MILLI, Timing::default());
     }
     assert_eq!(estimator.timeout(Timing::default()), 400 * MILLI);
 }

@@ -24,7 +24,7 @@ pub(crate) use probe::Probes;
 
 use crate::extensions::timeouts::Link;
 use crate::figure2::leader::{Leader, Progress};
-use crate::figure2::server::{Common, ServerState};
+use crate::figure2::server::{Server, ServerState};
 use crate::thesis::catch_up::has_caught_up;
 use crate::{Change, ChangeError, Codec, EntryKind, Membership, Now, Proposal, Raft, Rejection};
 
@@ -39,7 +39,7 @@ impl Raft {
         self.observe_time(now);
         match &mut self.state {
             ServerState::Leader(leader) if !leader.transfer.is_active() => {
-                leader.change_membership(&mut self.common, 0, &[change])
+                leader.change_membership(&mut self.server, 0, &[change])
             }
             ServerState::Leader(_) => Err(Rejection::Transferring),
             _ => Err(Rejection::NoLeader),
@@ -51,116 +51,116 @@ impl Leader {
     /// Returns whether the previous membership change and at least one entry from the leader's own
     /// term are committed. The reason for the second condition is explained in Ongaro, "bug in
     /// single-server membership changes", raft-dev, 2015.
-    fn may_change_membership(&self, common: &Common) -> bool {
-        common.commit_index >= self.term_start.max(common.log.membership_index())
+    fn may_change_membership(&self, server: &Server) -> bool {
+        server.commit_index >= self.term_start.max(server.log.membership_index())
     }
 
     /// Handles a proposal whose `payload` is a list of changes.
     pub(crate) fn propose_changes(
         &mut self,
-        common: &mut Common,
+        server: &mut Server,
         number: u64,
         payload: Bytes,
     ) -> Result<(), Rejection> {
         let changes = Vec::<Change>::from_bytes(payload);
         let changes = changes.or(Err(Rejection::Change(ChangeError::Unreadable)))?;
-        self.change_membership(common, number, &changes)
+        self.change_membership(server, number, &changes)
     }
 
     /// Validates `changes` and appends the resulting membership to the log.
     fn change_membership(
         &mut self,
-        common: &mut Common,
+        server: &mut Server,
         number: u64,
         changes: &[Change],
     ) -> Result<(), Rejection> {
-        if !self.may_change_membership(common) {
+        if !self.may_change_membership(server) {
             return Err(Rejection::Change(ChangeError::InProgress));
         }
-        let next = common.membership().with_changes(changes);
+        let next = server.membership().with_changes(changes);
         let next = next.map_err(Rejection::Change)?;
-        let checked = self.check_claims(common, changes);
+        let checked = self.check_claims(server, changes);
         checked
-            .and_then(|()| self.begin_change(common, number, &next))
+            .and_then(|()| self.begin_change(server, number, &next))
             .map_err(Rejection::Change)
     }
 
     /// Appends `next`, provided that its voters can commit.
     fn begin_change(
         &mut self,
-        common: &mut Common,
+        server: &mut Server,
         number: u64,
         next: &Membership,
     ) -> Result<(), ChangeError> {
         if next.is_joint() {
-            self.admit_voters(common, &next.leave_joint())?;
+            self.admit_voters(server, &next.leave_joint())?;
         }
-        self.append_membership(common, number, next);
+        self.append_membership(server, number, next);
         Ok(())
     }
 
     /// Appends a membership to the log, where it takes effect immediately.
     pub(crate) fn append_membership(
         &mut self,
-        common: &mut Common,
+        server: &mut Server,
         number: u64,
         next: &Membership,
     ) {
-        let last = common.log.last().index;
-        let now = common.now.monotonic;
+        let last = server.log.last().index;
+        let now = server.now.monotonic;
         let mut payload = next.to_bytes();
         if last == 0 {
             // The initial state is part of the first entry, so no log can have commands without it.
-            payload = [&payload[..], &common.config.initial_state].concat().into();
+            payload = [&payload[..], &server.config.initial_state].concat().into();
         }
         let proposal = Proposal::new(EntryKind::Membership, crc32c(&payload), payload);
-        self.append(common, number, proposal);
-        for id in next.ids().filter(|id| *id != common.config.id) {
+        self.append(server, number, proposal);
+        for id in next.ids().filter(|id| *id != server.config.id) {
             let progress = self.peers.entry(id);
             progress.or_insert_with(|| Progress::new(last, Link::new(now)));
         }
         self.peers.retain(|id, _| next.contains(*id));
         // With fewer voters, more entries and reads may now have a quorum.
-        self.commit(common);
-        self.confirm_reads(common);
+        self.commit(server);
+        self.confirm_reads(server);
     }
 
     /// Retries the changes that are due, such as one that a failed leadership transfer postponed.
-    pub(crate) fn resume_changes(&mut self, common: &mut Common) {
+    pub(crate) fn resume_changes(&mut self, server: &mut Server) {
         if !self.transfer.is_active() {
-            self.continue_change(common);
-            self.promote_members(common);
+            self.continue_change(server);
+            self.promote_members(server);
         }
     }
 
     /// Leaves the joint configuration once it is committed. This step is postponed during a
     /// leadership transfer, because the transfer target would lack the new membership entry, and
     /// replicas that have the entry would not vote for the target.
-    pub(crate) fn continue_change(&mut self, common: &mut Common) {
-        if self.transfer.is_active() || !self.may_change_membership(common) {
+    pub(crate) fn continue_change(&mut self, server: &mut Server) {
+        if self.transfer.is_active() || !self.may_change_membership(server) {
             return;
         }
-        let membership = common.membership();
+        let membership = server.membership();
         if membership.is_joint() {
             let next = membership.leave_joint();
-            self.append_membership(common, 0, &next);
+            self.append_membership(server, 0, &next);
         }
     }
 
     /// Promotes a learner or a replacement that has caught up. This method runs at every heartbeat,
     /// so a rejected change is retried at the next one. It must not block the other changes.
-    fn promote_members(&mut self, common: &mut Common) {
-        self.end_replacement(common);
-        let mut promotions = self.promotions(common).into_iter();
-        promotions.any(|changes| self.change_membership(common, 0, &changes).is_ok());
+    fn promote_members(&mut self, server: &mut Server) {
+        self.end_replacement(server);
+        let mut promotions = self.promotions(server).into_iter();
+        promotions.any(|changes| self.change_membership(server, 0, &changes).is_ok());
     }
 
     /// Returns the promotion changes for each learner that is awaiting promotion and has caught up.
-    fn promotions(&self, common: &Common) -> Vec<Vec<Change>> {
-        let membership = common.membership();
+    fn promotions(&self, server: &Server) -> Vec<Vec<Change>> {
+        let membership = server.membership();
         let waiting = membership.members.iter().filter(|member| {
             member.promote_when_caught_up
-                && has_caught_up(common, &self.peers, member.member_id(), 0)
+                && has_caught_up(server, &self.peers, member.member_id(), 0)
         });
         waiting
             .map(|learner| membership.promotion(learner.id))

@@ -16,7 +16,7 @@ use bytes::Bytes;
 
 use crate::extensions::witness;
 use crate::figure2::leader::{Leader, member_value};
-use crate::figure2::server::Common;
+use crate::figure2::server::Server;
 use crate::thesis::catch_up::has_caught_up;
 use crate::{ChangeError, EntryKind, MemberId, Membership, Proposal};
 
@@ -48,17 +48,17 @@ impl Leader {
     /// Checks that the voters of `next` can commit entries, and appends a probe if there is none.
     pub(crate) fn admit_voters(
         &mut self,
-        common: &mut Common,
+        server: &mut Server,
         next: &Membership,
     ) -> Result<(), ChangeError> {
-        let now = common.now.monotonic;
+        let now = server.now.monotonic;
         let responsive = self
             .peers
             .values()
-            .filter(|peer| peer.link.is_in_contact(common));
+            .filter(|peer| peer.link.is_in_contact(server));
         let election = responsive
-            .map(|peer| peer.link.timeout(common))
-            .fold(common.election_timeout(), u64::max);
+            .map(|peer| peer.link.timeout(server))
+            .fold(server.election_timeout(), u64::max);
         self.probes
             .0
             .retain(|_, probe| now < probe.progress_at + 2 * election);
@@ -66,15 +66,15 @@ impl Leader {
         // A new voter must have replicated the entry that added it to the cluster. Without that
         // entry, the voter would never start an election, even if no other replica were eligible to
         // lead.
-        self.check_new_voters(common, next, common.log.membership_index())?;
+        self.check_new_voters(server, next, server.log.membership_index())?;
 
         // From here on, any result except `Unconfirmed` ends the request, and its probe with it.
         let probe = self.probes.0.remove(&voters);
-        let is_in_contact = |id| id == common.config.id || self.lag(common, id).is_some();
+        let is_in_contact = |id| id == server.config.id || self.lag(server, id).is_some();
         check_quorum(next, is_in_contact)?;
-        witness::check_successor(common, &self.peers, next, 0)?;
-        let mut probe = probe.unwrap_or_else(|| self.append_probe(common));
-        let Err(error) = self.check_probe(common, next, probe) else {
+        witness::check_successor(server, &self.peers, next, 0)?;
+        let mut probe = probe.unwrap_or_else(|| self.append_probe(server));
+        let Err(error) = self.check_probe(server, next, probe) else {
             return Ok(());
         };
         let peers = voters.iter().filter_map(|id| self.peers.get(id));
@@ -93,58 +93,58 @@ impl Leader {
     /// time for a fault than waiting for the next heartbeat.
     pub(crate) fn continue_promotions(
         &mut self,
-        common: &mut Common,
+        server: &mut Server,
         matched: RangeInclusive<u64>,
     ) {
         let mut probes = self.probes.0.values();
         let has_probe = probes.any(|probe| matched.contains(&probe.index));
         if has_probe && !self.transfer.is_active() {
-            self.promote_members(common);
+            self.promote_members(server);
         }
     }
 
     fn check_new_voters(
         &self,
-        common: &Common,
+        server: &Server,
         next: &Membership,
-        wanted: u64,
+        required: u64,
     ) -> Result<(), ChangeError> {
         let mut new_voters = next
             .voting_ids()
-            .filter(|id| !common.membership().votes(*id));
-        match new_voters.find(|id| !has_caught_up(common, &self.peers, *id, wanted)) {
-            Some(id) => Err(ChangeError::Lagging(id.replica, self.lag(common, id))),
+            .filter(|id| !server.membership().votes(*id));
+        match new_voters.find(|id| !has_caught_up(server, &self.peers, *id, required)) {
+            Some(id) => Err(ChangeError::Lagging(id.replica, self.lag(server, id))),
             None => Ok(()),
         }
     }
 
-    fn append_probe(&mut self, common: &mut Common) -> Probe {
-        self.append(common, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
+    fn append_probe(&mut self, server: &mut Server) -> Probe {
+        self.append(server, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
         Probe {
-            index: common.log.last().index,
-            progress_at: common.now.monotonic,
+            index: server.log.last().index,
+            progress_at: server.now.monotonic,
         }
     }
 
     fn check_probe(
         &self,
-        common: &Common,
+        server: &Server,
         next: &Membership,
         probe: Probe,
     ) -> Result<(), ChangeError> {
-        let durable = member_value(common, &self.peers, common.log.durable(), |peer| {
+        let durable = member_value(server, &self.peers, server.log.durable_index(), |peer| {
             peer.match_index
         });
         check_quorum(next, |id| durable(id) >= probe.index)?;
-        self.check_new_voters(common, next, probe.index)?;
-        witness::check_successor(common, &self.peers, next, probe.index)
+        self.check_new_voters(server, next, probe.index)?;
+        witness::check_successor(server, &self.peers, next, probe.index)
     }
 
     /// Returns the number of entries that a member lacks, or `None` if it is not in contact.
-    fn lag(&self, common: &Common, id: MemberId) -> Option<u64> {
+    fn lag(&self, server: &Server, id: MemberId) -> Option<u64> {
         let peer = self.peers.get(&id);
-        let peer = peer.filter(|peer| peer.link.is_in_contact(common))?;
-        Some(common.log.last().index - peer.match_index)
+        let peer = peer.filter(|peer| peer.link.is_in_contact(server))?;
+        Some(server.log.last().index - peer.match_index)
     }
 }
 

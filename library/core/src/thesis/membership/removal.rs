@@ -11,39 +11,39 @@ impl Raft {
     /// Notifies a candidate if its removal is committed. A replica that its own membership does not
     /// list is still catching up, and cannot tell.
     pub(crate) fn notify_if_removed(&mut self, candidate: MemberId) {
-        let membership = self.common.membership();
-        if self.is_removal_committed(candidate) && membership.contains(self.common.config.id) {
+        let membership = self.server.membership();
+        if self.is_removal_committed(candidate) && membership.contains(self.server.config.id) {
             let notice = Body::Removed {
-                committed: self.common.log.position_at(self.common.commit_index),
+                committed: self.server.log.position_at(self.server.commit_index),
                 is_replaced: membership.member(candidate.replica).is_some(),
             };
-            self.common.send(candidate, notice);
+            self.server.send(candidate, notice);
         }
     }
 
     /// Checks whether the log contains this leader's removal.
     pub(crate) fn check_own_removal(&mut self) {
-        if self.is_removal_committed(self.common.config.id) {
-            let committed = self.common.log.position_at(self.common.commit_index);
+        if self.is_removal_committed(self.server.config.id) {
+            let committed = self.server.log.position_at(self.server.commit_index);
             self.handle_removed(committed, false);
         }
     }
 
     fn is_removal_committed(&self, id: MemberId) -> bool {
-        let common = &self.common;
-        common.log.membership_index() <= common.commit_index && !common.membership().contains(id)
+        let server = &self.server;
+        server.log.membership_index() <= server.commit_index && !server.membership().contains(id)
     }
 
     /// Handles the notification of a replica whose last committed entry is `committed`, unless that
     /// entry may precede this replica's addition.
     pub(crate) fn handle_removed(&mut self, committed: LogId, is_replaced: bool) {
-        let is_outdated = committed.index < self.common.log.membership_index()
+        let is_outdated = committed.index < self.server.log.membership_index()
             || committed < self.lost_data.lost_up_to();
         if is_outdated || self.is_removed {
             return;
         }
         self.is_removed = true;
-        self.common.report(if is_replaced {
+        self.server.report(if is_replaced {
             RaftEvent::Replaced
         } else {
             RaftEvent::Removed

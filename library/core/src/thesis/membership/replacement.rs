@@ -13,7 +13,7 @@
 //! If the cluster needs the old directory for a majority, nothing is committed.
 
 use crate::figure2::leader::Leader;
-use crate::figure2::server::Common;
+use crate::figure2::server::Server;
 use crate::thesis::catch_up::has_caught_up;
 use crate::{Change, ChangeError, MemberId, Replacement};
 
@@ -21,7 +21,7 @@ impl Leader {
     /// Checks that no claimed replica id belongs to a data directory that is in contact.
     pub(crate) fn check_claims(
         &self,
-        common: &Common,
+        server: &Server,
         changes: &[Change],
     ) -> Result<(), ChangeError> {
         let is_claimed = |id: &MemberId| {
@@ -29,31 +29,31 @@ impl Leader {
                 |change: &_| matches!(change, Change::Claim(new) if new.replica == id.replica);
             changes.iter().any(claims)
         };
-        let mut claimed = common.membership().ids().filter(is_claimed);
-        match claimed.find(|id| !self.is_silent(common, *id)) {
+        let mut claimed = server.membership().ids().filter(is_claimed);
+        match claimed.find(|id| !self.is_silent(server, *id)) {
             Some(id) => Err(ChangeError::StillActive(id.replica)),
             None => Ok(()),
         }
     }
 
     /// Promotes a replacement that has caught up, or drops it if the old directory has returned.
-    pub(crate) fn end_replacement(&mut self, common: &mut Common) {
-        for at in 0..common.membership().members.len() {
-            let membership = common.membership();
-            let member = &membership.members[at];
+    pub(crate) fn end_replacement(&mut self, server: &mut Server) {
+        for offset in 0..server.membership().members.len() {
+            let membership = server.membership();
+            let member = &membership.members[offset];
             let (old, Some(new)) = (member.member_id(), member.replacement) else {
                 continue;
             };
-            if !self.may_change_membership(common) || membership.is_joint() {
+            if !self.may_change_membership(server) || membership.is_joint() {
                 return;
             }
             // A delayed reply from the old directory cannot cover the entry that added the new one.
-            let wanted = common.log.membership_index();
+            let required = server.log.membership_index();
             let new_id = MemberId::new(old.replica, new.directory_id);
-            let replacement = if has_caught_up(common, &self.peers, old, wanted) {
+            let replacement = if has_caught_up(server, &self.peers, old, required) {
                 None
-            } else if has_caught_up(common, &self.peers, new_id, wanted)
-                && self.is_silent(common, old)
+            } else if has_caught_up(server, &self.peers, new_id, required)
+                && self.is_silent(server, old)
             {
                 Some(Replacement {
                     is_promoted: true,
@@ -63,16 +63,16 @@ impl Leader {
                 continue;
             };
             let mut next = membership.next_version();
-            next.members[at].replacement = replacement;
+            next.members[offset].replacement = replacement;
             let next = membership.step_toward(next);
-            if self.begin_change(common, 0, &next).is_ok() {
+            if self.begin_change(server, 0, &next).is_ok() {
                 return;
             }
         }
     }
 
-    fn is_silent(&self, common: &Common, id: MemberId) -> bool {
+    fn is_silent(&self, server: &Server, id: MemberId) -> bool {
         let peer = self.peers.get(&id);
-        peer.is_some_and(|peer| !peer.link.is_in_contact(common))
+        peer.is_some_and(|peer| !peer.link.is_in_contact(server))
     }
 }

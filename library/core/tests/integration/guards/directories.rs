@@ -14,16 +14,16 @@ fn message_with_own_id_is_ignored() {
 fn two_directories_do_not_share_a_vote() {
     let recipient_of_vote = |voter: &mut Replica, directory_id| {
         let request = RequestVote {
-            number: 1,
+            rpc_id: 1,
             kind: VoteKind::Vote,
-            last: LogId::new(100, 1),
-            sent: 0,
-            estimate: 0,
+            last_log: LogId::new(100, 1),
+            sent_at: 0,
+            timeout_estimate: 0,
         };
         let mut message = from(3, Body::RequestVote(request));
         message.from.directory_id = directory_id;
         let reply = voter.receive(message).messages.pop()?;
-        let is_granted = matches!(reply.body, Body::RequestVoteReply(reply) if reply.granted);
+        let is_granted = matches!(reply.body, Body::RequestVoteReply(reply) if reply.vote_granted);
         is_granted.then_some(reply.to.directory_id)
     };
     // The voter may have missed the addition of the candidate.

@@ -1,6 +1,8 @@
 //! How replicas act on evidence that entries were lost.
 
-use littleraft_core::message::{AppendEntries, AppendEntriesReply, AppendOutcome, Body, Stamp};
+use littleraft_core::message::{
+    AppendEntries, AppendEntriesReply, AppendOutcome, Body, RequestHeader,
+};
 use littleraft_core::{Input, LogId, RaftEvent};
 
 use super::replica::{Replica, empty_append, from, members};
@@ -22,7 +24,7 @@ fn divergence_is_reported_once_it_is_durable() {
     let at = LogId::new(1, 2);
     let writes = [LogId::default(), at].map(|prev| {
         let append = AppendEntries {
-            prev,
+            prev_log: prev,
             ..empty_append()
         };
         let mut message = from(3, Body::AppendEntries(append));
@@ -31,7 +33,7 @@ fn divergence_is_reported_once_it_is_durable() {
         raft.outputs(now).write.expect("hard state should change")
     });
     let reported = writes.map(|write| {
-        let events = replica.step(Input::Synced(write.number)).events;
+        let events = replica.step(Input::Synced(write.id)).events;
         events.contains(&RaftEvent::ClusterLostEntries(at))
     });
     assert_eq!(reported, [false, true]);
@@ -53,7 +55,7 @@ fn leader_does_not_lower_the_position_of_the_join() {
     for (acknowledged, committed) in [(None, 8), (Some(4), 9)] {
         let append = AppendEntries {
             acknowledged,
-            committed,
+            leader_commit: committed,
             ..empty_append()
         };
         replica.receive(from(2, Body::AppendEntries(append)));
@@ -64,9 +66,11 @@ fn leader_does_not_lower_the_position_of_the_join() {
 #[test]
 fn lost_entries_do_not_change_an_existing_vote() {
     let vote = Some(member_id(3));
-    let mut replica = Replica::with(members(1), |_, state| (state.term, state.vote) = (1, vote));
+    let mut replica = Replica::with(members(1), |_, state| {
+        (state.current_term, state.voted_for) = (1, vote)
+    });
     replica.receive(from(2, acknowledged(Some(9))));
-    assert_eq!(replica.hard_state.vote, vote);
+    assert_eq!(replica.hard_state.voted_for, vote);
 }
 
 #[test]
@@ -84,18 +88,18 @@ fn only_a_rejection_after_the_match_lowers_the_match_index() {
     leader.clock += 1;
     for (sent, resends) in [(matched_at, false), (matched_at + 1, true)] {
         let reply = AppendEntriesReply {
-            stamp: Stamp {
-                number: 1_000,
-                sent,
-                round: 0,
-                estimate: 0,
-                allowance: 0,
+            request: RequestHeader {
+                rpc_id: 1_000,
+                sent_at: sent,
+                read_round: 0,
+                timeout_estimate: 0,
+                transfer_allowance: 0,
             },
             promise: 0,
             is_eligible_to_lead: true,
             is_slow: false,
             outcome: AppendOutcome::Rejected {
-                prev: 1,
+                prev_log_index: 1,
                 hint: LogId::default(),
             },
         };

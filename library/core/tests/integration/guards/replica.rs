@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use littleraft_core::message::{
-    AppendEntries, AppendEntriesReply, AppendOutcome, Body, RequestVote, RequestVoteReply, Stamp,
-    VoteKind,
+    AppendEntries, AppendEntriesReply, AppendOutcome, Body, RequestHeader, RequestVote,
+    RequestVoteReply, VoteKind,
 };
 use littleraft_core::{
     Codec, Config, Entry, EntryKind, HardState, Input, LogId, Membership, Message, Now, Proposal,
@@ -40,20 +40,20 @@ pub fn from(id: u64, body: Body) -> Message {
 
 pub fn pre_vote(id: u64) -> Message {
     let request = RequestVote {
-        number: 1,
+        rpc_id: 1,
         kind: VoteKind::PreVote,
-        last: LogId::new(100, 1),
-        sent: 0,
-        estimate: 0,
+        last_log: LogId::new(100, 1),
+        sent_at: 0,
+        timeout_estimate: 0,
     };
     from(id, Body::RequestVote(request))
 }
 
 pub fn empty_append() -> AppendEntries {
     AppendEntries {
-        stamp: Stamp::default(),
-        prev: LogId::default(),
-        committed: 0,
+        header: RequestHeader::default(),
+        prev_log: LogId::default(),
+        leader_commit: 0,
         compact_to: 0,
         time: 0,
         acknowledged: None,
@@ -134,7 +134,7 @@ impl Replica {
             effects.has_read_index |= outputs.reads.iter().any(|(_, index)| index.is_ok());
             if let Some(write) = outputs.write {
                 self.hard_state = write.hard_state;
-                next = Some(Input::Synced(write.number));
+                next = Some(Input::Synced(write.id));
             }
         }
         effects
@@ -161,8 +161,8 @@ impl Replica {
             payload: membership.to_bytes(),
         };
         let append = AppendEntries {
-            prev,
-            committed,
+            prev_log: prev,
+            leader_commit: committed,
             entries: [entry].into(),
             ..empty_append()
         };
@@ -182,19 +182,24 @@ impl Replica {
 
     pub fn grants_pre_vote(&mut self) -> bool {
         let effects = self.receive(pre_vote(3));
-        effects.sent(|body| matches!(body, Body::RequestVoteReply(reply) if reply.granted))
+        effects.sent(|body| matches!(body, Body::RequestVoteReply(reply) if reply.vote_granted))
     }
 
     /// Wins the election for term 1, and commits the first entry on all members.
     pub fn elected(mut self) -> Self {
         let mut pending = self.time_out().messages;
         while let Some(message) = pending.pop() {
-            if let Body::RequestVote(RequestVote { number, kind, .. }) = message.body {
+            if let Body::RequestVote(RequestVote {
+                rpc_id: number,
+                kind,
+                ..
+            }) = message.body
+            {
                 let reply = RequestVoteReply {
-                    number,
+                    rpc_id: number,
                     kind,
-                    granted: true,
-                    sent: 0,
+                    vote_granted: true,
+                    sent_at: 0,
                 };
                 let mut reply = from(message.to.replica.0, Body::RequestVoteReply(reply));
                 reply.term = message.term;
@@ -206,16 +211,16 @@ impl Replica {
             self.acknowledge(id.0, self.clock, 0);
         }
         assert_eq!(self.raft.state(), State::Leader);
-        assert_eq!(self.raft.committed(), 1);
+        assert_eq!(self.raft.commit_index(), 1);
         self
     }
 
     /// Receives an acknowledgment of the entire log, in reply to a request that was sent at `sent`.
     pub fn acknowledge(&mut self, id: u64, sent: u64, promise: u64) {
         let reply = AppendEntriesReply {
-            stamp: Stamp {
-                sent,
-                ..Stamp::default()
+            request: RequestHeader {
+                sent_at: sent,
+                ..RequestHeader::default()
             },
             promise,
             is_eligible_to_lead: true,

@@ -66,14 +66,15 @@ struct BackoffPeriod {
 impl Health {
     /// Tracks the progress of the disk and the state machine.
     pub(crate) fn observe(&mut self, now: u64, raft: &Raft) {
-        let mut applicable = raft.committed().min(raft.durable());
+        let mut applicable = raft.commit_index().min(raft.durable_index());
         if !self.is_encoding.load(Ordering::Relaxed) {
             self.not_encoding_at = now;
         } else if now < self.not_encoding_at + ENCODING_MAX {
             applicable = 0;
         }
-        self.sync.observe(now, raft.durable(), raft.last().index);
-        self.apply.observe(now, raft.applied(), applicable);
+        self.sync
+            .observe(now, raft.durable_index(), raft.last().index);
+        self.apply.observe(now, raft.last_applied(), applicable);
     }
 
     pub(crate) fn leader_changed(&mut self, now: Now, raft: &mut Raft) {
@@ -107,7 +108,7 @@ impl Health {
         let median = self.latency(raft, Samples::median);
         // A follower is judged by its maximum, so that leadership avoids an erratic one.
         let faster = self.faster_voter(raft, if leads { median } else { highest });
-        self.committed = raft.committed();
+        self.committed = raft.commit_index();
         raft.step(now, Input::Slow(faster.is_some() || backoff.is_some()));
         let successor = faster.filter(|_| leads && now.monotonic >= self.no_transfer_before)?;
         Some(self.transfer(now, raft, successor, median))

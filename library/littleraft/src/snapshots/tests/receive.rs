@@ -91,7 +91,7 @@ pub(super) fn chunk(
     range: std::ops::Range<usize>,
 ) -> InstallSnapshot {
     InstallSnapshot {
-        number: 1,
+        rpc_id: 1,
         base: SnapshotMeta {
             position: AT,
             ..SnapshotMeta::default()
@@ -139,7 +139,7 @@ fn stored_snapshot_can_be_resumed_by_another_sender() {
     let content = stored(&stream);
     receiver.take(LEADER, chunk(content, &stream, 0..9));
     let rest = chunk(content, &stream, 9..stream.len());
-    let other = InstallSnapshot { number: 77, ..rest };
+    let other = InstallSnapshot { rpc_id: 77, ..rest };
     let outcome = receiver.take(NEXT_LEADER, probe(&other));
     assert_eq!(outcome, SnapshotOutcome::NextOffset(9));
     let outcome = receiver.take(NEXT_LEADER, other);

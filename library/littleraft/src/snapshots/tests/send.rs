@@ -80,7 +80,7 @@ impl Leader {
                 } else {
                     format!("chunk at {}", chunk.offset)
                 });
-                self.number = chunk.number;
+                self.number = chunk.rpc_id;
                 self.last = Some(*chunk);
             }
         }
@@ -108,7 +108,10 @@ impl Leader {
     fn reply_to(&mut self, number: u64, outcome: SnapshotOutcome) -> String {
         let status = self.node().status();
         let [from, to] = [self.follower, self.node].map(|node| status.members[node].member_id());
-        let body = Body::InstallSnapshotReply(InstallSnapshotReply { number, outcome });
+        let body = Body::InstallSnapshotReply(InstallSnapshotReply {
+            rpc_id: number,
+            outcome,
+        });
         let process = self.cluster.nodes[self.follower]
             .tasks
             .host
