@@ -455,6 +455,17 @@ impl InstallSnapshot {
 }
 
 impl Body {
+    /// Returns whether the term of this message decides how it is handled (Raft §5.1). A pre-vote
+    /// must not change the recipient's term, and a removal holds in all terms.
+    pub(crate) fn belongs_to_term(&self) -> bool {
+        match self {
+            Self::RequestVote(request) => request.kind != VoteKind::PreVote,
+            Self::Removed { .. } => false,
+            Self::Ping(_) | Self::Pong(..) | Self::Join(_) | Self::JoinReply(_) => false,
+            _ => true,
+        }
+    }
+
     /// Returns whether this is a request that identifies its sender as the leader.
     pub(crate) fn is_from_leader(&self) -> bool {
         matches!(self, Self::AppendEntries(_) | Self::Heartbeat(_))

@@ -10,7 +10,7 @@ use crate::extensions::witness;
 use crate::figure2::follower::FollowerState;
 use crate::figure2::leader::Leader;
 use crate::figure2::server::{Server, ServerState};
-use crate::message::Body;
+use crate::message::{Body, VoteKind};
 use crate::thesis::catch_up;
 use crate::thesis::reads::Reader;
 use crate::thesis::{queries, snapshot};
@@ -99,7 +99,7 @@ impl Raft {
         match input {
             // Figure 2.
             Input::Wake => self.wake(),
-            Input::Message(message) => self.receive(*message),
+            Input::Message(message) => self.handle_message(*message),
             Input::Propose { number, proposal } => self.propose(number, proposal),
             Input::Synced(write) => self.handle_synced(write),
             Input::Applied(index) => server.handle_applied(index),
@@ -210,8 +210,8 @@ impl Raft {
         });
     }
 
-    /// Performs the work that does not depend on the term of a message, and then handles it.
-    fn receive(&mut self, message: Message) {
+    /// Checks the recipient and the term of a message, and passes it to its handler.
+    fn handle_message(&mut self, message: Message) {
         let from = message.from;
         if self.lost_data.has_diverged() {
             return;
@@ -221,76 +221,75 @@ impl Raft {
             return self.server.report(event);
         }
         // The sender need not be a known member. It may be new, and may even be the leader.
-        self.if_leader(|leader, server| {
-            leader.detect_restart(server, from, message.process);
-            let peers = &mut leader.peers;
-            leader.late_entries.detect(server, peers, &message);
-        });
-        let server = &mut self.server;
-        match &message.body {
-            Body::RequestVote(_) => self.notify_if_removed(from),
-            // A reply is not measured if a leader was elected without waiting for it.
-            Body::RequestVoteReply(reply) if server.leader.is_none() => {
-                let timing = server.config.timing;
-                let now = server.now.monotonic;
-                server.timeouts.measure_vote(timing, now, reply.sent_at);
-            }
-            &Body::Removed {
-                committed,
-                is_replaced,
-            } => return self.handle_removed(committed, is_replaced),
-            Body::Ping(_) | Body::Pong(..) | Body::Join(_) | Body::JoinReply(_) => return,
-            _ => {}
+        self.observe_message(&message);
+        if message.body.belongs_to_term() && !self.check_term(&message) {
+            return;
         }
-        self.handle_message(message);
+
+        use ServerState::Leader;
+        let server = &mut self.server;
+        match (&mut self.state, message.body) {
+            // All servers.
+            (_, Body::RequestVote(request)) if request.kind == VoteKind::PreVote => {
+                self.handle_pre_vote(from, message.term, request);
+            }
+            (_, Body::RequestVote(request)) => self.handle_request_vote(from, request),
+            (
+                _,
+                Body::Removed {
+                    committed,
+                    is_replaced,
+                },
+            ) => self.handle_removed(committed, is_replaced),
+
+            // Leaders.
+            (Leader(leader), Body::AppendEntriesReply(reply)) => {
+                leader.handle_append_entries_reply(server, from, reply);
+            }
+            (Leader(leader), Body::InstallSnapshotReply(reply)) => {
+                leader.handle_snapshot_reply(server, from, reply);
+            }
+            (Leader(leader), _) if !leader.peers.contains_key(&from) => {}
+            (Leader(leader), Body::Forward(forward)) => {
+                leader.handle_forward(server, from, message.process, forward);
+            }
+            (Leader(leader), Body::Transfer(to)) => {
+                leader.transfer_leadership(server, to, TransferReason::Requested);
+            }
+            (Leader(_), Body::ReadIndex(round)) => server.reads.add(Reader::Follower(from, round)),
+            (Leader(_), Body::Query(number, query)) => queries::queue(server, from, number, query),
+            (Leader(_), _) => {}
+
+            // Followers and candidates.
+            (_, Body::AppendEntries(request)) => self.handle_append_entries(from, request),
+            (_, Body::Heartbeat(heartbeat)) => self.handle_heartbeat(from, heartbeat),
+            (_, Body::RequestVoteReply(reply)) => self.handle_request_vote_reply(from, reply),
+            (_, Body::InstallSnapshot(chunk)) => self.handle_install_snapshot(from, chunk),
+            (_, Body::BeginLogAfter(base)) => self.handle_begin_log_after(from, *base),
+            (_, Body::ForwardRejected(number, reason)) => server.reject_proposal(number, reason),
+            (_, Body::ReadIndexReply { round, index }) => self.handle_read_reply(round, index),
+            (_, Body::QueryReply(number, response)) => queries::complete(server, number, response),
+            (_, Body::TimeoutNow) => self.handle_timeout_now(from),
+            (_, Body::Stopped) => self.handle_crash(from),
+
+            // Messages for the leader, and messages that the caller handles.
+            (_, Body::AppendEntriesReply(_) | Body::InstallSnapshotReply(_)) => {}
+            (_, Body::Forward(_) | Body::Transfer(_) | Body::ReadIndex(_) | Body::Query(..)) => {}
+            (_, Body::Ping(_) | Body::Pong(..) | Body::Join(_) | Body::JoinReply(_)) => {}
+        }
     }
 
-    /// Routes a message from the current term.
-    pub(crate) fn dispatch(&mut self, message: Message) {
-        let Message { from, process, .. } = message;
-        match message.body {
-            // For the leader.
-            Body::AppendEntriesReply(reply) => self.if_leader(|leader, server| {
-                leader.handle_append_entries_reply(server, from, reply);
-            }),
-            Body::InstallSnapshotReply(reply) => {
-                self.if_leader(|leader, server| leader.handle_snapshot_reply(server, from, reply));
-            }
-            Body::Forward(forward) => self.if_leader_of(from, |leader, server| {
-                leader.handle_forward(server, from, process, forward);
-            }),
-            Body::ReadIndex(round) => {
-                self.if_leader_of(from, |_, server| {
-                    server.reads.add(Reader::Follower(from, round))
-                });
-            }
-            Body::Query(number, query) => {
-                self.if_leader_of(from, |_, server| {
-                    queries::queue(server, from, number, query)
-                });
-            }
-            Body::Transfer(to) => self.if_leader_of(from, |leader, server| {
-                leader.transfer_leadership(server, to, TransferReason::Requested);
-            }),
-            // For followers and candidates.
-            _ if self.is_leader() => {}
-            Body::AppendEntries(request) => self.handle_append_entries(from, request),
-            Body::Heartbeat(heartbeat) => self.handle_heartbeat(from, heartbeat),
-            Body::RequestVoteReply(reply) => self.handle_request_vote_reply(from, reply),
-            Body::InstallSnapshot(chunk) => self.handle_install_snapshot(from, chunk),
-            Body::BeginLogAfter(base) => self.handle_begin_log_after(from, *base),
-            Body::ForwardRejected(number, rejection) => {
-                self.server.out.rejected.push((number, rejection))
-            }
-            Body::ReadIndexReply { round, index } => self.handle_read_index_reply(round, index),
-            Body::QueryReply(number, response) => {
-                self.server.out.query_responses.push((number, response))
-            }
-            Body::TimeoutNow => self.handle_timeout_now(from),
-            Body::Stopped => self.handle_crash(from),
-            // These are handled in any term, or by the caller.
-            Body::RequestVote(_) | Body::Removed { .. } => {}
-            Body::Ping(_) | Body::Pong(..) | Body::Join(_) | Body::JoinReply(_) => {}
+    /// Passes a message from any term to the extensions that observe peers and their delays.
+    fn observe_message(&mut self, message: &Message) {
+        self.if_leader(|leader, server| {
+            leader.detect_restart(server, message.from, message.process);
+            let peers = &mut leader.peers;
+            leader.late_entries.detect(server, peers, message);
+        });
+        match &message.body {
+            Body::RequestVote(_) => self.notify_if_removed(message.from),
+            Body::RequestVoteReply(reply) => timeouts::measure_vote(&mut self.server, reply),
+            _ => {}
         }
     }
 
@@ -327,14 +326,5 @@ impl Raft {
         if let ServerState::Leader(leader) = &mut self.state {
             action(leader, &mut self.server);
         }
-    }
-
-    /// Calls `action` if this replica is the leader and `peer` is a member.
-    fn if_leader_of(&mut self, peer: MemberId, action: impl FnOnce(&mut Leader, &mut Server)) {
-        self.if_leader(|leader, server| {
-            if leader.peers.contains_key(&peer) {
-                action(leader, server);
-            }
-        });
     }
 }

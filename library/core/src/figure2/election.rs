@@ -31,21 +31,11 @@ pub(crate) struct Candidate {
 }
 
 impl Raft {
-    /// Figure 2, RequestVote RPC: handles the request of the candidate `from` in its `term`.
-    pub(crate) fn handle_request_vote(&mut self, from: MemberId, term: u64, request: RequestVote) {
-        if request.kind == VoteKind::PreVote {
-            return self.handle_pre_vote(from, term, request); // Thesis §9.6
-        }
-        if self.rejects_disruptive_candidate(from, term, request) {
-            return; // Thesis §4.2.3
-        }
-        if !self.adopt_term(from, term, false) {
-            return;
-        }
+    /// Figure 2, RequestVote RPC, step 2: handles a request from the current term.
+    pub(crate) fn handle_request_vote(&mut self, from: MemberId, request: RequestVote) {
+        let last_log = request.last_log;
         let rejection = match self.server.voted_for {
-            // Figure 2, step 1: reject a stale term.
-            _ if term < self.server.current_term => Some(VoteRejection::StaleTerm),
-            // Figure 2, step 2: vote for at most one candidate per term...
+            // Vote for at most one candidate per term...
             Some(other) if other != from => Some(VoteRejection::Voted(other.replica)),
             // Extension: once the term has a leader, the election is over. This replica may have
             // lost the record of its vote.
@@ -53,23 +43,34 @@ impl Raft {
                 Some(VoteRejection::HasLeader(self.server.leader_id()))
             }
             // ...and only if its log is at least as up-to-date as this one.
-            _ if !self.is_up_to_date(request.last_log) => {
-                Some(VoteRejection::StaleLog(request.last_log))
-            }
+            _ if !self.is_up_to_date(last_log) => Some(VoteRejection::StaleLog(last_log)),
             _ => None,
         };
-        let server = &mut self.server;
         if let Some(rejection) = rejection {
-            server.report(RaftEvent::VoteRejected(from.replica, rejection));
-        } else if server.voted_for.is_none() {
+            return self.reject_vote(from, &request, rejection);
+        }
+        let server = &mut self.server;
+        if server.voted_for.is_none() {
             server.vote_for(from);
             server.timeouts.follow_candidate(request.timeout_estimate); // Extension
             // Figure 2, Followers, rule 2: granting a vote postpones this replica's own election.
             server.reset_election_timer();
         }
         // Persist the vote before replying, even if the request is a duplicate.
-        server.send_once_durable(from, request.reply(rejection.is_none()));
-        self.campaign_for_log(rejection); // Extension
+        server.send_once_durable(from, request.reply(true));
+    }
+
+    /// Replies that the vote is not granted.
+    pub(crate) fn reject_vote(
+        &mut self,
+        to: MemberId,
+        request: &RequestVote,
+        reason: VoteRejection,
+    ) {
+        let server = &mut self.server;
+        server.report(RaftEvent::VoteRejected(to.replica, reason));
+        server.send_once_durable(to, request.reply(false));
+        self.campaign_for_log(reason); // Extension
     }
 
     /// Returns whether a log that ends at `last_log` is at least as up-to-date as this replica's

@@ -33,14 +33,8 @@ pub(crate) struct FollowerState {
 }
 
 impl Raft {
-    /// Figure 2, AppendEntries RPC, step 1: rejects a request from the leader of an earlier term,
-    /// which learns the current term from the reply. Other stale messages get no reply.
-    pub(crate) fn reject_stale_term(&mut self, from: MemberId, body: &Body) {
-        let prev_log_index = match body {
-            Body::AppendEntries(request) => request.prev_log.index,
-            Body::Heartbeat(_) => 0,
-            _ => return,
-        };
+    /// Figure 2, AppendEntries RPC, step 1: rejects a request from the leader of an earlier term.
+    pub(crate) fn reject_stale_leader(&mut self, from: MemberId, prev_log_index: u64) {
         let hint = LogId::default();
         let outcome = AppendOutcome::Rejected {
             prev_log_index,
@@ -131,12 +125,11 @@ impl Raft {
             AppendOutcome::Heartbeat
         };
         follower.acknowledged = follower.acknowledged.max(matched);
-        (follower.is_reply_due, follower.is_heartbeat_reply_due) = (false, false);
+        follower.is_reply_due = false;
+        follower.is_heartbeat_reply_due = false;
         let promise = self.promise.extend(server); // Extension
-        server.send(
-            leader,
-            reply(server, follower.last_request, promise, outcome),
-        );
+        let reply = reply(server, follower.last_request, promise, outcome);
+        server.send(leader, reply);
     }
 
     /// Extension: prepares the acknowledgment of the write that has just begun, so that the caller

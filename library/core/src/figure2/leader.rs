@@ -77,7 +77,7 @@ impl Raft {
             self.forward(number, proposal) // Thesis §6.2
         };
         if let Err(rejection) = outcome {
-            self.server.out.rejected.push((number, rejection));
+            self.server.reject_proposal(number, rejection);
         }
     }
 }

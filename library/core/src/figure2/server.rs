@@ -17,8 +17,8 @@
 //!   [`Server::out`], and the caller reports later that a write is *durable* or that entries are
 //!   applied. The *hard state* is the persistent state other than the log.
 //!
-//! `raft.rs` starts the election timer at startup, and calls the `handle_` functions when a message
-//! arrives or a timer expires. After each batch of inputs, it calls `persist`, `replicate` (on the
+//! `raft.rs` starts the election timer at startup, and calls `check_term` and a `handle_` function
+//! when a message arrives. After each batch of inputs, it calls `persist`, `replicate` (on the
 //! leader) or `acknowledge` (on a follower), and `apply_committed`.
 
 use alloc::boxed::Box;
@@ -40,7 +40,7 @@ use crate::timer::Timer;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
     Config, HardState, IgnoreReason, MemberId, Membership, Message, Now, Outputs, Raft, RaftEvent,
-    ReplicaId, Restored, Write,
+    Rejection, ReplicaId, Restored, VoteRejection, Write,
 };
 
 /// The maximum term increase that a single message can cause.
@@ -106,10 +106,14 @@ pub(crate) struct Server {
 impl Raft {
     /// Figure 2, State: starts a write if the term, the vote or the log has changed.
     ///
-    /// The replica does not wait for the disk. Instead, it holds back each reply until the state
-    /// that the reply depends on is durable: see [`Server::send_once_durable`] for votes, and
-    /// [`acknowledge`](Self::acknowledge) for entries. A rejection of entries promises nothing, so
-    /// it is sent immediately.
+    /// The replica does not wait for the disk. Instead, each reply waits for the state that it
+    /// depends on:
+    ///
+    /// - A vote waits for the hard state ([`Server::send_once_durable`]).
+    /// - An acknowledgment covers only the entries that are already durable
+    ///   ([`acknowledge`](Self::acknowledge)). If it were queued until the last write completes, a
+    ///   slow disk would delay the replies to heartbeats, on which reads and check-quorum rely.
+    /// - A rejection of entries promises nothing, so it is sent immediately.
     pub(crate) fn persist(&mut self) {
         let server = &mut self.server;
         if !server.disk.has_unwritten() && !server.log.has_unwritten() {
@@ -141,41 +145,54 @@ impl Raft {
         self.if_leader(Leader::commit);
     }
 
-    /// Compares the term of a request or reply with the current term (Raft §5.1), and passes the
-    /// message to its handler if it belongs to the current term.
-    pub(crate) fn handle_message(&mut self, message: Message) {
+    /// Compares the term of a request or reply with the current term (Raft §5.1). Returns whether
+    /// the message must be handled, in which case the two terms are now equal.
+    pub(crate) fn check_term(&mut self, message: &Message) -> bool {
+        if message.term < self.server.current_term {
+            self.reject_stale_term(message);
+            return false;
+        }
+        if self.rejects_disruptive_candidate(message) {
+            return false; // Thesis §4.2.3
+        }
+        if message.term > self.server.current_term {
+            self.adopt_term(message);
+        }
+        message.term == self.server.current_term
+    }
+
+    /// Figure 2, step 1 of both RPCs: rejects a request from an earlier term. Its sender learns the
+    /// current term from the reply. Other stale messages get no reply.
+    fn reject_stale_term(&mut self, message: &Message) {
         let from = message.from;
-        let term = message.term;
-        match message.body {
-            // A vote request has its own term checks, because it may have to be ignored.
-            Body::RequestVote(request) => self.handle_request_vote(from, term, request),
-            body if term < self.server.current_term => self.reject_stale_term(from, &body),
-            _ => {
-                if self.adopt_term(from, term, message.body.is_from_leader()) {
-                    self.dispatch(message);
-                }
-            }
+        match &message.body {
+            Body::RequestVote(request) => self.reject_vote(from, request, VoteRejection::StaleTerm),
+            Body::AppendEntries(request) => self.reject_stale_leader(from, request.prev_log.index),
+            Body::Heartbeat(_) => self.reject_stale_leader(from, 0),
+            _ => {}
         }
     }
 
     /// Figure 2, All Servers, rule 2: a replica that sees a higher term adopts it and becomes a
-    /// follower. Returns `false` if the message must be ignored.
-    pub(crate) fn adopt_term(&mut self, from: MemberId, term: u64, is_from_leader: bool) -> bool {
-        if term <= self.server.current_term {
-            return true;
+    /// follower.
+    fn adopt_term(&mut self, message: &Message) {
+        self.if_leader(|leader, server| leader.report_higher_term(server, message.from));
+        let term = message.term;
+        // Extension: a new replica adopts the term of its first leader, however high it is.
+        let is_first_leader = self.server.current_term == 0 && message.body.is_from_leader();
+        if self.server.is_distant(term) && !(is_first_leader && term < PLAUSIBLE_MAX) {
+            self.approach_distant_term(message.from);
+        } else {
+            self.become_follower(term, None);
         }
-        self.if_leader(|leader, server| leader.report_higher_term(server, from));
-        // Extension: a forged message could exhaust all terms, so a replica catches up with a
-        // distant term in steps. A new replica adopts the term of its first leader at once.
-        let is_first = self.server.current_term == 0 && is_from_leader && term < PLAUSIBLE_MAX;
-        if self.server.is_distant(term) && !is_first {
-            self.become_follower(self.server.current_term + TERM_STEP_MAX, None);
-            let event = RaftEvent::Ignored(from.replica, IgnoreReason::DistantTerm);
-            self.server.report(event);
-            return false;
-        }
-        self.become_follower(term, None);
-        true
+    }
+
+    /// Extension: catches up with a distant term in steps, because a single forged message could
+    /// otherwise exhaust all terms.
+    pub(crate) fn approach_distant_term(&mut self, from: MemberId) {
+        self.become_follower(self.server.current_term + TERM_STEP_MAX, None);
+        let event = RaftEvent::Ignored(from.replica, IgnoreReason::DistantTerm);
+        self.server.report(event);
     }
 
     /// Becomes a follower of `leader` in `term`, which may be the current term.
@@ -183,7 +200,8 @@ impl Raft {
         let server = &mut self.server;
         assert!(term >= server.current_term, "the term must not decrease");
         if term > server.current_term {
-            (server.current_term, server.voted_for) = (term, None);
+            server.current_term = term;
+            server.voted_for = None;
             server.disk.save_hard_state();
             self.follower = FollowerState::default();
             server.timeouts.record_new_term(); // Extension
@@ -294,6 +312,11 @@ impl Server {
     pub(crate) fn next_rpc_id(&mut self) -> u64 {
         self.last_rpc_id += 1;
         self.last_rpc_id
+    }
+
+    /// Reports to the caller that its proposal will never be appended.
+    pub(crate) fn reject_proposal(&mut self, number: u64, rejection: Rejection) {
+        self.out.rejected.push((number, rejection));
     }
 
     /// Emits an event for logging and monitoring.

@@ -10,7 +10,7 @@ use core::time::Duration;
 use crate::extensions::witness;
 use crate::figure2::server::ServerState;
 use crate::message::{Body, RequestVote, VoteKind};
-use crate::{Campaign, MemberId, Raft, RaftEvent, VoteRejection};
+use crate::{Campaign, MemberId, Message, Raft, RaftEvent, VoteRejection};
 
 impl Raft {
     /// Starts a pre-vote after an election timeout.
@@ -43,28 +43,27 @@ impl Raft {
         let supports_leader = self.supports_leader();
         if self.server.is_distant(term) {
             if !supports_leader {
-                self.adopt_term(from, term, false);
+                self.approach_distant_term(from);
             }
             return;
         }
+        let last_log = request.last_log;
         let rejection = match self.server.leader_id() {
             leader if supports_leader => Some(VoteRejection::HasLeader(leader)),
             _ if term < self.server.current_term => Some(VoteRejection::StaleTerm),
-            _ if !self.is_up_to_date(request.last_log) => {
-                Some(VoteRejection::StaleLog(request.last_log))
-            }
+            _ if !self.is_up_to_date(last_log) => Some(VoteRejection::StaleLog(last_log)),
             _ => None,
         };
         let server = &mut self.server;
-        if let Some(rejection) = rejection {
-            server.report(RaftEvent::VoteRejected(from.replica, rejection));
-        }
         // Reply with the higher of the two terms. The candidate would drop a reply with a lower
         // term as stale, and a higher term lets a lagging candidate catch up.
         let mut reply = server.message(from, request.reply(rejection.is_none()));
         reply.term = term.max(server.current_term);
         server.out.messages.push(reply);
-        self.campaign_for_log(rejection);
+        if let Some(rejection) = rejection {
+            server.report(RaftEvent::VoteRejected(from.replica, rejection));
+            self.campaign_for_log(rejection);
+        }
     }
 
     /// Returns whether an election may follow a successful pre-vote. A replica that has lost
@@ -78,17 +77,14 @@ impl Raft {
     /// Rejects a vote request without adopting its term if this replica supports a leader, and
     /// returns whether it did. The target of a leadership transfer is exempt, because the leader
     /// has given up its lease (see `Leader::begin_read_round`).
-    pub(crate) fn rejects_disruptive_candidate(
-        &mut self,
-        from: MemberId,
-        term: u64,
-        request: RequestVote,
-    ) -> bool {
-        let is_transfer = request.kind == VoteKind::Transfer;
-        let rejects = term >= self.server.current_term && self.supports_leader() && !is_transfer;
+    pub(crate) fn rejects_disruptive_candidate(&mut self, message: &Message) -> bool {
+        let Body::RequestVote(request) = &message.body else {
+            return false;
+        };
+        let rejects = request.kind != VoteKind::Transfer && self.supports_leader();
         if rejects {
             let reason = VoteRejection::HasLeader(self.server.leader_id());
-            let event = RaftEvent::VoteRejected(from.replica, reason);
+            let event = RaftEvent::VoteRejected(message.from.replica, reason);
             self.server.report(event);
         }
         rejects
@@ -99,8 +95,8 @@ impl Raft {
     /// longer than other replicas before they start an election, but in this case they may be the
     /// only replicas that have the latest entries. The same applies to a voter that is waiting for
     /// its turn after a crash.
-    pub(crate) fn campaign_for_log(&mut self, rejection: Option<VoteRejection>) {
-        let Some(VoteRejection::StaleLog(last_log)) = rejection else {
+    pub(crate) fn campaign_for_log(&mut self, rejection: VoteRejection) {
+        let VoteRejection::StaleLog(last_log) = rejection else {
             return;
         };
         let server = &self.server;

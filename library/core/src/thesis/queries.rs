@@ -38,10 +38,7 @@ impl Raft {
             return;
         }
         if query.from == self.server.config.id {
-            self.server
-                .out
-                .query_responses
-                .push((query.number, response))
+            complete(&mut self.server, query.number, response);
         } else {
             let reply = Body::QueryReply(query.number, response);
             self.server.send(query.from, reply);
@@ -65,4 +62,9 @@ pub(crate) fn queue(server: &mut Server, from: MemberId, number: u64, query: Byt
     if !server.config.witness {
         server.reads.add(Reader::LeaderQuery(from, number, query));
     }
+}
+
+/// Passes the response to one of this replica's queries to the caller.
+pub(crate) fn complete(server: &mut Server, number: u64, response: Option<Bytes>) {
+    server.out.query_responses.push((number, response));
 }

@@ -185,7 +185,7 @@ impl Raft {
     }
 
     /// Completes a round and all earlier ones, whose reads also arrived before the request.
-    pub(crate) fn handle_read_index_reply(&mut self, id: u64, index: u64) {
+    pub(crate) fn handle_read_reply(&mut self, id: u64, index: u64) {
         let server = &mut self.server;
         let mut rounds = server.reads.rounds.iter();
         if rounds.any(|round| round.id == id) {

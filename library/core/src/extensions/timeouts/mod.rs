@@ -18,7 +18,7 @@ pub(crate) use link::{LateEntries, Link, STALL_TIMEOUTS, detect_pause, estimate_
 pub(crate) use source::TimingSource;
 
 use crate::figure2::server::Server;
-use crate::message::RequestHeader;
+use crate::message::{RequestHeader, RequestVoteReply};
 use crate::{MemberId, Timing};
 use estimator::{Estimator, ROUND_TRIPS};
 
@@ -68,11 +68,6 @@ impl Timeouts {
         self.estimator.adopt(estimate, 0);
     }
 
-    /// Measures the reply to a vote request that was sent at `sent_at`.
-    pub(crate) fn measure_vote(&mut self, timing: Timing, now: u64, sent_at: u64) {
-        self.estimator.raise(now, sent_at, timing);
-    }
-
     pub(crate) fn set_estimate(&mut self, estimate: u64) {
         self.estimator = Estimator::new(estimate);
     }
@@ -120,6 +115,14 @@ impl Timeouts {
         if let Some((_, until)) = &mut self.crash {
             *until = until.saturating_sub(now);
         }
+    }
+}
+
+/// Measures the round trip of a vote request, unless a leader was elected without waiting for it.
+pub(crate) fn measure_vote(server: &mut Server, reply: &RequestVoteReply) {
+    if server.leader.is_none() {
+        let estimator = &mut server.timeouts.estimator;
+        estimator.raise(server.now.monotonic, reply.sent_at, server.config.timing);
     }
 }
 
