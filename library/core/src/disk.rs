@@ -16,7 +16,7 @@ pub(crate) struct Disk {
     /// New snapshot metadata to include in the next write.
     base: Option<Box<SnapshotMeta>>,
     /// The time at which the disk last became busy or completed a write, or `None` if it is idle.
-    busy_since: Option<u64>,
+    pub(crate) busy_since: Option<u64>,
 }
 
 impl Disk {
@@ -64,10 +64,5 @@ impl Disk {
     /// Returns whether the disk is busy and has completed no write for `timeout`.
     pub(crate) fn is_stalled(&self, now: u64, timeout: u64) -> bool {
         self.busy_since.is_some_and(|since| now >= since + timeout)
-    }
-
-    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
-    pub(crate) fn normalize(&mut self, now: u64) {
-        self.busy_since = self.busy_since.map(|time| time.wrapping_sub(now));
     }
 }

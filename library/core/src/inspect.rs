@@ -1,16 +1,11 @@
-//! Accessors, state fingerprinting and invariant checks.
+//! Accessors and invariant checks.
 
 use alloc::boxed::Box;
-use core::hash::{Hash, Hasher};
-use core::mem;
 use core::time::Duration;
 
-use crate::extensions::health::FailedTerms;
-use crate::extensions::timeouts::LateEntries;
 use crate::figure2::server::ServerState;
 use crate::message::{Body, Message, VoteKind};
-use crate::random::Random;
-use crate::{Config, LogId, MemberId, Membership, Outputs, Raft, Role, SnapshotMeta, State};
+use crate::{Config, LogId, MemberId, Membership, Raft, Role, SnapshotMeta, State};
 
 /// A follower that is in contact with its leader.
 #[derive(Clone, Copy, Debug)]
@@ -192,51 +187,6 @@ impl Raft {
     /// Returns the term of the entry at `index`, if the log contains it.
     pub fn term_at(&self, index: u64) -> Option<u64> {
         self.server.log.term_at(index)
-    }
-
-    /// Hashes the replica's entire state except the random number generator and the measured
-    /// delays. Timers are hashed relative to the current time. Replicas with equal fingerprints
-    /// differ only in their timeouts. Take the pending outputs before calling this method.
-    pub fn fingerprint(&self, hasher: &mut impl Hasher) {
-        let mut copy = self.clone();
-        copy.normalize();
-        copy.hash(hasher);
-    }
-
-    fn normalize(&mut self) {
-        let server = &mut self.server;
-        let now = mem::take(&mut server.now).monotonic;
-        (server.random, server.out) = (Random(0), Outputs::default());
-        let timers = [&mut server.election_timer.0, &mut server.heartbeat_timer.0];
-        let deadlines = timers.into_iter().flatten();
-        for time in deadlines.chain([&mut server.last_contact]) {
-            *time = time.wrapping_sub(now);
-        }
-        server.disk.normalize(now);
-        server.reads.normalize();
-        server.timeouts.normalize(now);
-        self.promise.normalize(now);
-        self.timing.normalize(now);
-        self.failed_terms = FailedTerms::default();
-        if let ServerState::Candidate(candidate) = &mut self.state {
-            (
-                candidate.request.sent_at,
-                candidate.request.timeout_estimate,
-            ) = (0, 0);
-        }
-        if let ServerState::Leader(leader) = &mut self.state {
-            leader.late_entries = LateEntries::default();
-            leader.transfer.normalize(now);
-            leader.probes.normalize(now);
-            leader.stalls.normalize(now);
-            leader.priorities.normalize(now);
-            for peer in leader.peers.values_mut() {
-                peer.catch_up.normalize(now);
-                peer.commit_notice.normalize();
-                peer.link.normalize(now);
-                peer.lease.normalize(now);
-            }
-        }
     }
 
     /// Checks the invariants that must hold between inputs.

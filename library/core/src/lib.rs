@@ -13,7 +13,8 @@
 //! 3. `extensions/` adds adaptive timeouts, leader health, leases, witnesses, priorities and the
 //!    handling of lost data.
 //!
-//! `raft.rs` routes the inputs to these modules, and the other files define data types.
+//! `raft.rs` routes the inputs to these modules, `fingerprint.rs` serves the model checker, and the
+//! other files define data types.
 //!
 //! Comments cite the paper as "Raft", and Diego Ongaro's
 //! [dissertation](https://github.com/ongardie/dissertation) as "thesis". A *full replica* is a
@@ -32,6 +33,7 @@ mod debug;
 mod disk;
 mod extensions;
 mod figure2;
+mod fingerprint;
 mod input;
 mod inspect;
 pub mod join;

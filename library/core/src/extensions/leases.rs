@@ -12,7 +12,7 @@ use crate::figure2::server::Server;
 /// A follower's promise to vote only for the target of a leadership transfer.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Promise {
-    until: u64,
+    pub(super) until: u64,
 }
 
 impl Promise {
@@ -37,18 +37,13 @@ impl Promise {
     pub(crate) fn expires_at(&self, server: &Server) -> u64 {
         self.until.max(server.now.monotonic)
     }
-
-    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
-    pub(crate) fn normalize(&mut self, now: u64) {
-        self.until = self.until.saturating_sub(now);
-    }
 }
 
 /// The leader's view of one follower's promise.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Lease {
     /// The time at which the promise expires, on the leader's clock.
-    until: u64,
+    pub(super) until: u64,
 }
 
 impl Lease {
@@ -59,11 +54,6 @@ impl Lease {
             let promised_until = sent_at + promise.min(longest(server));
             self.until = self.until.max(promised_until.saturating_sub(nanos(drift)));
         }
-    }
-
-    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
-    pub(crate) fn normalize(&mut self, now: u64) {
-        self.until = self.until.saturating_sub(now);
     }
 }
 

@@ -12,7 +12,7 @@ const INTERVAL_TIMEOUTS: u64 = 10;
 /// Limits how often a leader transfers leadership because of a priority.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Priorities {
-    no_transfer_before: u64,
+    pub(super) no_transfer_before: u64,
 }
 
 impl Priorities {
@@ -45,10 +45,5 @@ impl Priorities {
         let best = better.max_by_key(|member| member.priority)?;
         *self = Self::new(server);
         Some(best.id)
-    }
-
-    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
-    pub(crate) fn normalize(&mut self, now: u64) {
-        self.no_transfer_before = self.no_transfer_before.saturating_sub(now);
     }
 }

@@ -13,7 +13,7 @@ use crate::figure2::server::Server;
 pub(crate) struct Round {
     /// The index that completes this round.
     target: u64,
-    deadline: u64,
+    pub(super) deadline: u64,
     /// The target of the previous round, if the follower reached it in time.
     completed: Option<u64>,
 }
@@ -25,11 +25,6 @@ impl Round {
             target,
             ..Self::default()
         }
-    }
-
-    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
-    pub(crate) fn normalize(&mut self, now: u64) {
-        self.deadline = self.deadline.saturating_sub(now);
     }
 }
 

@@ -14,6 +14,7 @@
 
 pub(crate) mod catch_up;
 mod check_quorum;
+pub(crate) mod fingerprint;
 pub(crate) mod membership;
 pub(crate) mod pipeline;
 mod pre_vote;

@@ -85,7 +85,7 @@ pub(crate) struct CommitNotice {
     awaited: u64,
     /// The last commit index that was sent to the follower.
     sent: u64,
-    timer: Timer,
+    pub(super) timer: Timer,
 }
 
 impl CommitNotice {
@@ -117,10 +117,6 @@ impl CommitNotice {
 
     pub(crate) fn is_current(&self, server: &Server) -> bool {
         self.sent == server.commit_index
-    }
-
-    pub(crate) fn normalize(&mut self) {
-        self.timer.stop();
     }
 }
 

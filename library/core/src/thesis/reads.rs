@@ -44,7 +44,7 @@ pub(crate) struct Reads {
     /// The id of the latest round. The leader includes it in every request.
     latest_round: u64,
     /// When the latest round began.
-    began_at: u64,
+    pub(super) began_at: u64,
     /// Whether the follower's request must be sent again.
     is_repeat_due: bool,
 }
@@ -109,11 +109,6 @@ impl Reads {
             Some(due_at) => due_at <= server.now.monotonic,
             None => self.rounds.is_empty() && !self.waiting.is_empty(),
         }
-    }
-
-    /// See [`Raft::fingerprint`].
-    pub(crate) fn normalize(&mut self) {
-        self.began_at = 0;
     }
 }
 

@@ -13,17 +13,17 @@ use crate::{Campaign, MemberId, Raft, RaftEvent, ReplicaId, StepDown, TransferRe
 /// The leadership transfers of one term.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Transfer {
-    active: Option<Attempt>,
+    pub(super) active: Option<Attempt>,
     /// The replica to which the leader most recently sent TimeoutNow.
     last_target: Option<MemberId>,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
-struct Attempt {
+pub(super) struct Attempt {
     to: MemberId,
     reason: TransferReason,
     /// When the leader aborts the transfer.
-    until: u64,
+    pub(super) until: u64,
     /// Whether TimeoutNow was sent.
     is_sent: bool,
 }
@@ -36,13 +36,6 @@ impl Transfer {
     /// Returns whether the leader has sent TimeoutNow in this term.
     pub(crate) fn was_attempted(&self) -> bool {
         self.last_target.is_some()
-    }
-
-    /// See [`Raft::fingerprint`].
-    pub(crate) fn normalize(&mut self, now: u64) {
-        if let Some(attempt) = &mut self.active {
-            attempt.until = attempt.until.wrapping_sub(now);
-        }
     }
 }
 

@@ -14,9 +14,9 @@ const HUNG_DISK_TIMEOUTS: u64 = 10;
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct StallDetector {
     /// The time at which the commit index last advanced or the log was last fully committed.
-    committed_at: u64,
+    pub(in crate::extensions) committed_at: u64,
     /// A committed index that the leader's own disk has not synced yet, and when it was recorded.
-    disk_lag: Option<(u64, u64)>,
+    pub(in crate::extensions) disk_lag: Option<(u64, u64)>,
 }
 
 impl StallDetector {
@@ -67,14 +67,6 @@ impl StallDetector {
         }
         let limit = HUNG_DISK_TIMEOUTS * server.config.timing.election_nanos();
         self.disk_lag.is_some_and(|(_, since)| now >= since + limit)
-    }
-
-    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
-    pub(crate) fn normalize(&mut self, now: u64) {
-        self.committed_at = self.committed_at.wrapping_sub(now);
-        if let Some((_, since)) = &mut self.disk_lag {
-            *since = since.wrapping_sub(now);
-        }
     }
 }
 

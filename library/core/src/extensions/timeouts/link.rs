@@ -14,24 +14,24 @@ const BANDWIDTH_MIN: u64 = 16 << 10;
 /// The link to one follower. All times are on the leader's monotonic clock.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Link {
-    estimator: Estimator,
+    pub(super) estimator: Estimator,
     /// See [`RequestHeader::transfer_allowance`].
-    allowance: Estimator,
+    pub(super) allowance: Estimator,
     /// The arrival time of the follower's latest reply.
-    last_contact: u64,
+    pub(super) last_contact: u64,
     /// The send time of the most recent request that the follower has replied to.
-    confirmed_at: u64,
+    pub(super) confirmed_at: u64,
     /// The send time of the most recent request whose reply advanced the match index.
-    advanced_at: Option<u64>,
+    pub(super) advanced_at: Option<u64>,
     /// The time at which the match index last advanced or the follower reconnected.
-    progress_at: u64,
+    pub(super) progress_at: u64,
     /// When the oldest data in flight would arrive at the lowest supported bandwidth. A follower
     /// acknowledges only whole messages, so it is assumed to make progress until then.
-    transfer_until: u64,
+    pub(super) transfer_until: u64,
     /// When data was first lost since the follower last made progress. Data that must still be
     /// resent an election timeout later gets no transfer time, because the link may drop all large
     /// messages.
-    lost_at: Option<u64>,
+    pub(super) lost_at: Option<u64>,
 }
 
 impl Link {
@@ -172,18 +172,6 @@ impl Link {
 
     pub(crate) fn transfer_until(&self) -> u64 {
         self.transfer_until
-    }
-
-    /// See [`Raft::fingerprint`](crate::Raft::fingerprint). `progress_at` is omitted, because it
-    /// matters only with stalled disks and lost entries, which the model checker does not cover.
-    pub(crate) fn normalize(&mut self, now: u64) {
-        *self = Self {
-            last_contact: self.last_contact.wrapping_sub(now),
-            confirmed_at: self.confirmed_at.wrapping_sub(now),
-            advanced_at: self.advanced_at.map(|time| time.wrapping_sub(now)),
-            transfer_until: u64::from(self.transfer_until > now),
-            ..Self::default()
-        };
     }
 }
 

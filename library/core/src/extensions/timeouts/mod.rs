@@ -10,6 +10,7 @@
 //! After a reported crash of the leader, the timeout only has to cover an election.
 
 mod estimator;
+pub(super) mod fingerprint;
 mod link;
 mod source;
 
@@ -107,14 +108,6 @@ impl Timeouts {
     fn with_backoff(&self, timeout: u64) -> u64 {
         let doublings = self.leaderless_terms.saturating_sub(1).min(DOUBLINGS_MAX);
         (timeout << doublings).min(TIMEOUT_MAX).max(timeout)
-    }
-
-    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
-    pub(crate) fn normalize(&mut self, now: u64) {
-        self.estimator = Estimator::default();
-        if let Some((_, until)) = &mut self.crash {
-            *until = until.saturating_sub(now);
-        }
     }
 }
 

@@ -11,7 +11,7 @@ pub(crate) struct TimingSource {
     own: Timing,
     cluster: Option<Timing>,
     /// The end of the grace period that follows a change, in which the leader does not step down.
-    grace_until: u64,
+    pub(super) grace_until: u64,
 }
 
 impl TimingSource {
@@ -56,10 +56,5 @@ impl TimingSource {
             server.reset_election_timer();
         }
         server.schedule_heartbeat();
-    }
-
-    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
-    pub(crate) fn normalize(&mut self, now: u64) {
-        self.grace_until = self.grace_until.saturating_sub(now);
     }
 }

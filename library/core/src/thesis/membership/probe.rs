@@ -22,26 +22,17 @@ use crate::{ChangeError, EntryKind, MemberId, Membership, Proposal};
 
 /// The probes of requested changes, by their new voters.
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Probes(BTreeMap<Vec<MemberId>, Probe>);
-
-impl Probes {
-    /// See [`Raft::fingerprint`](crate::Raft::fingerprint).
-    pub(crate) fn normalize(&mut self, now: u64) {
-        for probe in self.0.values_mut() {
-            probe.progress_at = probe.progress_at.wrapping_sub(now);
-        }
-    }
-}
+pub(crate) struct Probes(pub(in crate::thesis) BTreeMap<Vec<MemberId>, Probe>);
 
 /// The probe that all attempts at one change share.
 ///
 /// It fails after an election timeout without progress. If its request is abandoned, it expires
 /// after a second one, so that it cannot admit a later request.
 #[derive(Clone, Copy, Debug, Hash)]
-struct Probe {
+pub(in crate::thesis) struct Probe {
     index: u64,
     /// When the probe was appended, or when a voter that it waits for last made progress.
-    progress_at: u64,
+    pub(in crate::thesis) progress_at: u64,
 }
 
 impl Leader {

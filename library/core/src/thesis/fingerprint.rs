@@ -1,0 +1,20 @@
+//! Normalizes the state of this directory for [`Raft::fingerprint`].
+
+use crate::Raft;
+use crate::figure2::server::ServerState;
+use crate::fingerprint::Origin;
+
+pub(crate) fn normalize(raft: &mut Raft, origin: Origin) {
+    raft.server.reads.began_at = 0;
+    let ServerState::Leader(leader) = &mut raft.state else {
+        return;
+    };
+    let attempt = leader.transfer.active.as_mut();
+    origin.shift(attempt.map(|attempt| &mut attempt.until));
+    let probes = leader.probes.0.values_mut();
+    origin.shift(probes.map(|probe| &mut probe.progress_at));
+    for peer in leader.peers.values_mut() {
+        origin.shift_deadline(&mut peer.catch_up.deadline);
+        peer.commit_notice.timer.stop();
+    }
+}
