@@ -7,13 +7,12 @@ use core::hash::{Hash, Hasher};
 
 use crate::Entry;
 
-/// A sequence of consecutive entries in memory: either the tail of a replica's log or an entire
-/// log.
+/// A sequence of consecutive entries in memory: the tail of a replica's log.
 ///
 /// A chunk is a slice of entries that were appended or received together. Most reads request
 /// exactly one chunk, which is then shared without copying.
 #[derive(Clone, Debug, Default)]
-pub struct Chunks {
+pub(crate) struct Chunks {
     /// Invariant: the chunks are non-empty and contiguous.
     chunks: VecDeque<Chunk>,
     /// The most recently appended entries, which are moved into a chunk on the next read.
@@ -39,13 +38,13 @@ impl Hash for Chunks {
 
 impl Chunks {
     /// Appends an entry, which must directly follow the last one.
-    pub fn push(&mut self, entry: Entry) {
+    pub(crate) fn push(&mut self, entry: Entry) {
         self.bytes += entry.bytes();
         self.open.push(entry);
     }
 
     /// Appends a chunk, which must directly follow the last entry or be empty.
-    pub fn push_chunk(&mut self, chunk: Arc<[Entry]>) {
+    pub(crate) fn push_chunk(&mut self, chunk: Arc<[Entry]>) {
         self.close();
         if !chunk.is_empty() {
             let chunk = Chunk::of(chunk);
@@ -55,19 +54,19 @@ impl Chunks {
     }
 
     /// Returns the index of the first entry.
-    pub fn begin(&self) -> Option<u64> {
+    pub(crate) fn begin(&self) -> Option<u64> {
         let open = || self.open.first().map(|entry| entry.position.index);
         self.chunks.front().map(|chunk| chunk.begin).or_else(open)
     }
 
     /// Returns the last entry.
-    pub fn last(&self) -> Option<&Entry> {
+    pub(crate) fn last(&self) -> Option<&Entry> {
         let in_chunks = || self.chunks.back()?.entries.last();
         self.open.last().or_else(in_chunks)
     }
 
     /// Removes the entry at `index` and all later entries.
-    pub fn truncate(&mut self, index: u64) {
+    pub(crate) fn truncate(&mut self, index: u64) {
         self.close();
         while let Some(chunk) = self.chunks.back().filter(|chunk| chunk.end() >= index) {
             let count = index.saturating_sub(chunk.begin) as usize;
@@ -80,7 +79,7 @@ impl Chunks {
 
     /// Evicts the oldest chunks until the total size is at most `max_bytes`. Chunks with entries
     /// after `last` are never evicted.
-    pub fn shrink(&mut self, max_bytes: usize, last: u64) {
+    pub(crate) fn shrink(&mut self, max_bytes: usize, last: u64) {
         while self.bytes > max_bytes {
             let Some(chunk) = self.chunks.front().filter(|chunk| chunk.end() <= last) else {
                 return;
@@ -91,7 +90,7 @@ impl Chunks {
     }
 
     /// Returns an iterator over the entries with an index of at least `first`.
-    pub fn from(&self, first: u64) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn from(&self, first: u64) -> impl Iterator<Item = &Entry> {
         let chunks = self.chunks.range(self.find(first)..);
         let entries = chunks
             .flat_map(|chunk| chunk.entries.iter())
@@ -101,7 +100,7 @@ impl Chunks {
 
     /// Returns the entries from `first` to `last`, up to `max_bytes` bytes. The first entry is
     /// returned even if it exceeds the limit.
-    pub fn get(&mut self, first: u64, last: u64, max_bytes: usize) -> Arc<[Entry]> {
+    pub(crate) fn get(&mut self, first: u64, last: u64, max_bytes: usize) -> Arc<[Entry]> {
         self.close();
         if let Some(chunk) = self.chunks.get(self.find(first))
             && (chunk.begin, chunk.end()) == (first, last)
@@ -119,7 +118,7 @@ impl Chunks {
 
     /// Returns the same entries as [`get`](Self::get), in one or more slices. Chunks that are
     /// returned in full are shared, and only the remaining entries are copied.
-    pub fn share(&mut self, first: u64, last: u64, max_bytes: usize) -> Vec<Arc<[Entry]>> {
+    pub(crate) fn share(&mut self, first: u64, last: u64, max_bytes: usize) -> Vec<Arc<[Entry]>> {
         self.close();
         let mut next = first;
         let mut bytes_left = max_bytes;
@@ -167,7 +166,3 @@ impl Chunk {
         self.begin + self.entries.len() as u64 - 1
     }
 }
-
-#[cfg(test)]
-#[path = "tests/chunks.rs"]
-mod tests;

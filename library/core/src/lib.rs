@@ -46,11 +46,12 @@ mod quorum;
 mod raft;
 mod random;
 mod snapshot_meta;
+#[cfg(test)]
+mod tests;
 mod thesis;
 mod timer;
 mod types;
 
-pub use chunks::Chunks;
 pub use codec::{Codec, DecodeError};
 pub use config::{Config, ConfigError, Leases, Timing};
 pub use input::*;

@@ -5,7 +5,8 @@ use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::{Apply, Chunks, Entry, LogId, Membership, Restored, SnapshotMeta};
+use crate::chunks::Chunks;
+use crate::{Apply, Entry, LogId, Membership, Restored, SnapshotMeta};
 
 /// A replica's log. Entries that are not cached must be read from storage.
 #[derive(Clone, Debug, Hash)]
@@ -317,7 +318,3 @@ impl Log {
         Apply::Stored { first, last }
     }
 }
-
-#[cfg(test)]
-#[path = "tests/log.rs"]
-mod tests;

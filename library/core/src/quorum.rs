@@ -59,7 +59,3 @@ impl Membership {
         old.min(new)
     }
 }
-
-#[cfg(test)]
-#[path = "tests/quorum.rs"]
-mod tests;

@@ -30,7 +30,6 @@ impl SnapshotMeta {
 
     /// Extends the metadata to include the next entry. If that entry is a membership change, the
     /// caller must update `membership`.
-    #[doc(hidden)]
     pub fn advance_to(&mut self, next: LogId) {
         self.position = next;
         if self.terms.last().is_none_or(|first| first.term < next.term) {
@@ -42,7 +41,6 @@ impl SnapshotMeta {
 
     /// Returns whether a real cluster could have produced this metadata. Use it to validate
     /// external input.
-    #[doc(hidden)]
     pub fn is_plausible(&self) -> bool {
         self.position.index < PLAUSIBLE_MAX && self.membership.is_plausible()
     }
@@ -55,8 +53,7 @@ impl SnapshotMeta {
 
     /// Returns the position at `index`, or `None` if the snapshot does not include it or its term
     /// is no longer recorded.
-    #[doc(hidden)]
-    pub fn position_at(&self, index: u64) -> Option<LogId> {
+    pub(crate) fn position_at(&self, index: u64) -> Option<LogId> {
         let first_of_term = self.terms.iter().rfind(|first| first.index <= index)?;
         (index <= self.position.index).then_some(LogId::new(index, first_of_term.term))
     }

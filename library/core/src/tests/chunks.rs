@@ -1,7 +1,10 @@
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
 use bytes::Bytes;
 
-use super::*;
-use crate::{EntryKind, LogId};
+use crate::chunks::Chunks;
+use crate::{Entry, EntryKind, LogId};
 
 /// Returns chunks with the given lengths, starting at index 1.
 fn chunks_of(lengths: &[u64]) -> Chunks {

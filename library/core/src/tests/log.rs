@@ -3,9 +3,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::*;
-use crate::EntryKind;
+use crate::log::Log;
 use crate::random::Random;
+use crate::{Codec, Entry, EntryKind, LogId, Membership, Restored, SnapshotMeta};
 
 fn entry(index: u64, term: u64, bytes: usize) -> Entry {
     Entry {
@@ -346,9 +346,9 @@ fn latest_timestamp_survives_eviction() {
     log.take_unwritten(1);
     log.synced(1);
     log.shrink_cache(0, 1);
-    assert_eq!((log.cached_from(), log.time), (2, 7));
+    assert_eq!((log.cached_from(), log.next_time(0)), (2, 7));
     log.begin_after(&base_at(1, 1));
-    assert_eq!(log.time, 7);
+    assert_eq!(log.next_time(0), 7);
 }
 
 #[test]
@@ -400,9 +400,15 @@ fn truncation_reverts_several_memberships() {
         version,
         ..Membership::default()
     };
-    let mut log = with(&[1, 1, 1]);
-    log.memberships.push((2, version(1)));
-    log.memberships.push((3, version(2)));
+    let mut log = with(&[1]);
+    for index in [2, 3] {
+        log.append(Entry {
+            kind: EntryKind::Membership,
+            payload: version(index).to_bytes(),
+            ..entry(index, 1, 0)
+        });
+    }
+    assert_eq!(log.membership_at(u64::MAX), &version(3));
     log.truncate(2);
     assert_eq!(log.membership_at(u64::MAX), &version(0));
 }

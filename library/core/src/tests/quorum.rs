@@ -1,8 +1,7 @@
 use alloc::vec;
 use alloc::vec::Vec;
 
-use super::*;
-use crate::{Member, Replacement};
+use crate::{Member, MemberId, Membership, Replacement, ReplicaId, Role};
 
 fn simple(voters: u64) -> Membership {
     Membership::initial((1..=voters).map(|id| Member::voter(id, "")))
