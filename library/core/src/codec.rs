@@ -198,6 +198,25 @@ pub mod shared_list {
     }
 }
 
+/// The encoding of a `Duration` field as a number of nanoseconds.
+pub mod nanos {
+    use super::*;
+
+    /// Encodes a duration, saturating at the end of the range.
+    pub fn encode<C, W: Write>(
+        duration: &Duration,
+        encoder: &mut Encoder<W>,
+        _: &mut C,
+    ) -> Result<(), encode::Error<W::Error>> {
+        encoder.u64(crate::time::nanos(*duration))?.ok()
+    }
+
+    /// Decodes a duration.
+    pub fn decode<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Duration, decode::Error> {
+        decoder.u64().map(Duration::from_nanos)
+    }
+}
+
 /// Decodes a `Duration` field. The decoder of `minicbor` 2.1 panics if the value overflows.
 pub fn duration<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Duration, decode::Error> {
     let (seconds, nanos): (u64, u32) = decoder.decode()?;

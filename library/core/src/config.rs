@@ -128,14 +128,6 @@ impl Timing {
         }
         Ok(())
     }
-
-    pub(crate) fn heartbeat_nanos(&self) -> u64 {
-        nanos(self.heartbeat)
-    }
-
-    pub(crate) fn election_nanos(&self) -> u64 {
-        nanos(self.election)
-    }
 }
 
 /// The configuration of lease reads (thesis §6.4.1).
@@ -172,7 +164,3 @@ impl fmt::Display for ConfigError {
 }
 
 impl core::error::Error for ConfigError {}
-
-pub(crate) fn nanos(duration: Duration) -> u64 {
-    duration.as_nanos() as u64
-}

@@ -1,8 +1,9 @@
 //! Tracks which disk writes are durable, so that the replica can persist its state before replying.
 
 use alloc::boxed::Box;
+use core::time::Duration;
 
-use crate::SnapshotMeta;
+use crate::{Instant, SnapshotMeta};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Disk {
@@ -16,7 +17,7 @@ pub(crate) struct Disk {
     /// New snapshot metadata to include in the next write.
     base: Option<Box<SnapshotMeta>>,
     /// The time at which the disk last became busy or completed a write, or `None` if it is idle.
-    pub(crate) busy_since: Option<u64>,
+    pub(crate) busy_since: Option<Instant>,
 }
 
 impl Disk {
@@ -35,14 +36,14 @@ impl Disk {
     }
 
     /// Returns the id of a new write, and the snapshot metadata that it must include.
-    pub(crate) fn begin_write(&mut self, now: u64) -> (u64, Option<Box<SnapshotMeta>>) {
+    pub(crate) fn begin_write(&mut self, now: Instant) -> (u64, Option<Box<SnapshotMeta>>) {
         self.last_write += 1;
         self.busy_since.get_or_insert(now);
         (self.last_write, self.base.take())
     }
 
     /// Records that all writes up to `write` are durable.
-    pub(crate) fn synced(&mut self, write: u64, now: u64) {
+    pub(crate) fn synced(&mut self, write: u64, now: Instant) {
         let last = self.last_write;
         assert!(
             write <= last,
@@ -62,7 +63,7 @@ impl Disk {
     }
 
     /// Returns whether the disk is busy and has completed no write for `timeout`.
-    pub(crate) fn is_stalled(&self, now: u64, timeout: u64) -> bool {
+    pub(crate) fn is_stalled(&self, now: Instant, timeout: Duration) -> bool {
         self.busy_since.is_some_and(|since| now >= since + timeout)
     }
 }

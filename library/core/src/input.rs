@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
@@ -74,9 +75,9 @@ pub enum Input {
     /// Whether the disk has space for new entries. A leader with a full disk rejects proposals and
     /// transfers leadership.
     HasDiskSpace(bool),
-    /// The recent maximum round trip to a quorum that excludes the leader, in nanoseconds, or
-    /// `u64::MAX` if it is unknown. It limits a follower's election timeout.
-    PeerRoundTrip(u64),
+    /// The recent maximum round trip to a quorum that excludes the leader, or `None` if it is
+    /// unknown. It limits a follower's election timeout.
+    PeerRoundTrip(Option<Duration>),
     /// Whether this replica would be a slow leader. Its priority is then ignored, and a leader
     /// prefers other successors.
     Slow(bool),

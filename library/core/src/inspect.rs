@@ -50,7 +50,7 @@ impl Raft {
 
     /// Returns the effective election timeout, which is at least the configured one.
     pub fn election_timeout(&self) -> Duration {
-        Duration::from_nanos(self.server.election_timeout())
+        self.server.election_timeout()
     }
 
     /// Returns whether this replica is a voter with a running state machine and free disk space.
@@ -134,7 +134,7 @@ impl Raft {
     /// updates the value at each heartbeat. If there has been no contact yet, the result is the
     /// time at which the replica started or was elected.
     pub fn last_contact(&self) -> u64 {
-        self.server.last_contact
+        self.server.last_contact.as_nanos()
     }
 
     /// Returns the followers that have responded within the last election timeout. The result is
@@ -150,12 +150,12 @@ impl Raft {
             id,
             process: peer.acknowledged.process(),
             match_index: peer.match_index,
-            progress_at: peer.link.progress_at(),
+            progress_at: peer.link.progress_at().as_nanos(),
             needs_snapshot: peer.pipeline.needs_snapshot(&self.server),
             snapshot_bytes: peer.pipeline.snapshot_bytes(),
             is_stalled: peer.match_index < self.last().index && peer.link.is_stalled(&self.server),
-            transfer_until: peer.link.transfer_until(),
-            election_timeout: Duration::from_nanos(peer.link.timeout(&self.server)),
+            transfer_until: peer.link.transfer_until().as_nanos(),
+            election_timeout: peer.link.timeout(&self.server),
         })
     }
 

@@ -49,6 +49,7 @@ mod snapshot_meta;
 #[cfg(test)]
 mod tests;
 mod thesis;
+mod time;
 mod timer;
 mod types;
 
@@ -63,4 +64,5 @@ pub use raft::Raft;
 pub use snapshot_meta::SnapshotMeta;
 pub use thesis::proposals::prefix_of;
 pub use thesis::queries::LeaderQuery;
+pub use time::Instant;
 pub use types::*;

@@ -10,12 +10,13 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
 use crate::join::{JoinReply, JoinRequest};
-use crate::{Entry, LogId, MemberId, Proposal, Rejection, ReplicaId, SnapshotMeta, codec};
+use crate::{Entry, Instant, LogId, MemberId, Proposal, Rejection, ReplicaId, SnapshotMeta, codec};
 
 /// A message from one replica to another.
 ///
@@ -200,10 +201,10 @@ pub struct RequestVote {
     pub rpc_id: u64,
     /// The time at which the request was made, on the candidate's monotonic clock.
     #[n(1)]
-    pub sent_at: u64,
-    /// The election timeout that the candidate's round trips require, in nanoseconds.
-    #[n(2)]
-    pub timeout_estimate: u64,
+    pub sent_at: Instant,
+    /// The election timeout that the candidate's round trips require.
+    #[cbor(n(2), with = "codec::nanos")]
+    pub timeout_estimate: Duration,
     /// The kind of vote.
     #[n(3)]
     pub kind: VoteKind,
@@ -237,7 +238,7 @@ pub struct RequestVoteReply {
     pub rpc_id: u64,
     /// The time at which the request was made.
     #[n(1)]
-    pub sent_at: u64,
+    pub sent_at: Instant,
     /// The kind of vote that was requested.
     #[n(2)]
     pub kind: VoteKind,
@@ -255,16 +256,16 @@ pub struct RequestHeader {
     pub rpc_id: u64,
     /// The time at which the request was sent, on the leader's monotonic clock.
     #[n(1)]
-    pub sent_at: u64,
+    pub sent_at: Instant,
     /// The latest round of read confirmation at the time of the request.
     #[n(2)]
     pub read_round: u64,
-    /// The election timeout that the round trips to the recipient require, in nanoseconds.
-    #[n(3)]
-    pub timeout_estimate: u64,
+    /// The election timeout that the round trips to the recipient require.
+    #[cbor(n(3), with = "codec::nanos")]
+    pub timeout_estimate: Duration,
     /// The part of `timeout_estimate` that large messages on a slow link would explain.
-    #[n(4)]
-    pub transfer_allowance: u64,
+    #[cbor(n(4), with = "codec::nanos")]
+    pub transfer_allowance: Duration,
 }
 
 /// The AppendEntries RPC (Raft Figure 2).
@@ -315,10 +316,10 @@ pub struct AppendEntriesReply {
     /// The header of the most recent request that this reply covers.
     #[n(0)]
     pub request: RequestHeader,
-    /// How long the follower promises not to vote for another candidate, in nanoseconds from now.
-    /// Zero if leases are disabled.
-    #[n(1)]
-    pub promise: u64,
+    /// How long the follower promises not to vote for another candidate, counted from now. Zero
+    /// if leases are disabled.
+    #[cbor(n(1), with = "codec::nanos")]
+    pub promise: Duration,
     /// Whether the follower is eligible to lead: it is a voter, has a state machine that is not
     /// paused, and has free disk space.
     #[n(2)]

@@ -15,7 +15,7 @@ use crate::thesis::catch_up;
 use crate::thesis::reads::Reader;
 use crate::thesis::{queries, snapshot};
 use crate::{
-    Config, ConfigError, IgnoreReason, Input, MemberId, Message, Now, Outputs, RaftEvent,
+    Config, ConfigError, IgnoreReason, Input, Instant, MemberId, Message, Now, Outputs, RaftEvent,
     ReplicaId, Restored, State, TransferReason,
 };
 
@@ -74,7 +74,7 @@ impl Raft {
         timing.follow_membership(&mut server);
         if server.membership().voting_ids().eq([server.config.id]) {
             // A sole voter does not need to wait for a leader.
-            server.election_timer.start(now.monotonic);
+            server.election_timer.start(server.now);
         } else {
             server.reset_election_timer();
         }
@@ -159,22 +159,23 @@ impl Raft {
         let server = &self.server;
         let read_round = server.reads.next_round_at(server);
         let deadlines = [
-            server.election_timer.0,
-            server.heartbeat_timer.0,
+            server.election_timer.deadline,
+            server.heartbeat_timer.deadline,
             read_round,
             self.next_commit_notice_at(),
         ];
-        deadlines.into_iter().flatten().min()
+        deadlines.into_iter().flatten().min().map(Instant::as_nanos)
     }
 
     pub(crate) fn observe_time(&mut self, now: Now) {
-        self.if_leader(|leader, server| timeouts::detect_pause(server, &mut leader.peers, now));
+        let instant = Instant::from_nanos(now.monotonic);
+        self.if_leader(|leader, server| timeouts::detect_pause(server, &mut leader.peers, instant));
         self.update_time(now);
     }
 
     fn update_time(&mut self, now: Now) {
-        let monotonic = self.server.now.monotonic.max(now.monotonic);
-        self.server.now = Now { monotonic, ..now };
+        self.server.now = self.server.now.max(Instant::from_nanos(now.monotonic));
+        self.server.wall_time = now.wall;
     }
 
     /// Handles the timers that have expired.
@@ -184,7 +185,7 @@ impl Raft {
             self.server.election_timer.stop();
             return;
         }
-        let now = self.server.now.monotonic;
+        let now = self.server.now;
         if self.server.heartbeat_timer.is_due(now) {
             self.server.heartbeat_timer.stop();
             self.tick();

@@ -1,6 +1,9 @@
 //! Seeded random numbers for election timeouts.
 
+use core::time::Duration;
+
 use crate::Config;
+use crate::time::nanos;
 
 /// A SplitMix64 generator, which produces the same sequence on every platform.
 #[derive(Clone, Debug, Hash)]
@@ -13,6 +16,11 @@ impl Random {
         let id = config.id.replica.0.rotate_left(32);
         let process = config.process.rotate_left(16);
         Self(config.seed ^ id ^ process)
+    }
+
+    /// Returns a duration below `bound`.
+    pub(crate) fn duration_below(&mut self, bound: Duration) -> Duration {
+        Duration::from_nanos(self.below(nanos(bound)))
     }
 
     /// Returns a number below `bound`.

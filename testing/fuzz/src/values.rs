@@ -12,8 +12,8 @@ use littleraft_core::message::{
     SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
-    Change, Codec, Entry, EntryKind, HardState, Identity, LogId, Member, MemberId, Membership,
-    Message, Proposal, Rejection, Replacement, ReplicaId, Role, SnapshotMeta, Timing,
+    Change, Codec, Entry, EntryKind, HardState, Identity, Instant, LogId, Member, MemberId,
+    Membership, Message, Proposal, Rejection, Replacement, ReplicaId, Role, SnapshotMeta, Timing,
 };
 
 const LIST_MAX: usize = 4;
@@ -261,10 +261,10 @@ fn rejection(u: &mut Unstructured<'_>) -> Result<Rejection> {
 fn header(u: &mut Unstructured<'_>) -> Result<RequestHeader> {
     Ok(RequestHeader {
         rpc_id: number(u)?,
-        sent_at: number(u)?,
+        sent_at: Instant::from_nanos(number(u)?),
         read_round: number(u)?,
-        timeout_estimate: number(u)?,
-        transfer_allowance: number(u)?,
+        timeout_estimate: Duration::from_nanos(number(u)?),
+        transfer_allowance: Duration::from_nanos(number(u)?),
     })
 }
 
@@ -389,19 +389,19 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
             rpc_id: number(u)?,
             kind: vote_kind(u)?,
             last_log: position(u)?,
-            sent_at: number(u)?,
-            timeout_estimate: number(u)?,
+            sent_at: Instant::from_nanos(number(u)?),
+            timeout_estimate: Duration::from_nanos(number(u)?),
         }),
         1 => Body::RequestVoteReply(RequestVoteReply {
             rpc_id: number(u)?,
             kind: vote_kind(u)?,
             vote_granted: u.arbitrary()?,
-            sent_at: number(u)?,
+            sent_at: Instant::from_nanos(number(u)?),
         }),
         2 => Body::AppendEntries(append(u)?),
         3 => Body::AppendEntriesReply(AppendEntriesReply {
             request: header(u)?,
-            promise: number(u)?,
+            promise: Duration::from_nanos(number(u)?),
             is_eligible_to_lead: u.arbitrary()?,
             is_slow: u.arbitrary()?,
             outcome: append_outcome(u)?,

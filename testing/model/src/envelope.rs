@@ -3,9 +3,10 @@
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
+use std::time::Duration;
 
-use littleraft_core::message::Body;
-use littleraft_core::{Message, ReplicaId};
+use littleraft_core::message::{AppendEntries, Body, Heartbeat};
+use littleraft_core::{Instant, Message, ReplicaId};
 
 use crate::replica::host_of;
 
@@ -15,32 +16,36 @@ pub struct Envelope {
     message: Arc<Message>,
     /// A hash of the message without its timestamp.
     digest: u64,
-    sent: u64,
+    sent_at: Instant,
 }
 
 impl Envelope {
     pub(crate) fn new(mut message: Message) -> Self {
         // The model chooses which timer fires, so measured delays would only multiply the states.
         match &mut message.body {
-            Body::RequestVote(request) => (request.sent_at, request.timeout_estimate) = (u64::MAX, 0),
-            Body::AppendEntries(append) => (append.header.timeout_estimate, append.header.transfer_allowance) = (0, 0),
-            Body::Heartbeat(heartbeat) => {
-                (heartbeat.header.timeout_estimate, heartbeat.header.transfer_allowance) = (0, 0)
+            Body::RequestVote(request) => {
+                request.sent_at = Instant::MAX;
+                request.timeout_estimate = Duration::ZERO;
+            }
+            Body::AppendEntries(AppendEntries { header, .. })
+            | Body::Heartbeat(Heartbeat { header, .. }) => {
+                header.timeout_estimate = Duration::ZERO;
+                header.transfer_allowance = Duration::ZERO;
             }
             _ => {}
         }
-        let sent = timestamp(&mut message.body).map_or(0, std::mem::take);
+        let sent_at = timestamp(&mut message.body).map_or(Instant::ZERO, std::mem::take);
         let mut hasher = DefaultHasher::new();
         message.hash(&mut hasher);
-        if let Some(there) = timestamp(&mut message.body) {
-            *there = sent;
+        if let Some(field) = timestamp(&mut message.body) {
+            *field = sent_at;
         }
         let digest = hasher.finish();
         let message = Arc::new(message);
         Self {
             message,
             digest,
-            sent,
+            sent_at,
         }
     }
 
@@ -55,12 +60,12 @@ impl Envelope {
 
     /// Returns a key that identifies the message, with its timestamp relative to `now`.
     pub(crate) fn key(&self, now: u64) -> (u64, u64) {
-        (self.digest, now - self.sent)
+        (self.digest, now - self.sent_at.as_nanos())
     }
 }
 
 /// Returns the timestamp of a request, or the request timestamp that is echoed in a reply.
-fn timestamp(body: &mut Body) -> Option<&mut u64> {
+fn timestamp(body: &mut Body) -> Option<&mut Instant> {
     match body {
         Body::AppendEntries(append) => Some(&mut append.header.sent_at),
         Body::Heartbeat(heartbeat) => Some(&mut heartbeat.header.sent_at),
@@ -71,7 +76,7 @@ fn timestamp(body: &mut Body) -> Option<&mut u64> {
 
 impl PartialEq for Envelope {
     fn eq(&self, other: &Self) -> bool {
-        (self.digest, self.sent) == (other.digest, other.sent)
+        (self.digest, self.sent_at) == (other.digest, other.sent_at)
     }
 }
 

@@ -151,8 +151,8 @@ impl World {
             "paused" => self.step(id(1), Input::ApplyPaused(words.word(2) == "yes")),
             "degraded" => self.step(id(1), Input::Slow(words.word(2) == "yes")),
             "peers" => {
-                let round_trip = time(words.word(2)).as_nanos() as u64;
-                self.step(id(1), Input::PeerRoundTrip(round_trip));
+                let round_trip = time(words.word(2));
+                self.step(id(1), Input::PeerRoundTrip(Some(round_trip)));
             }
             "timing" => {
                 let heartbeat = time(words.word(2));

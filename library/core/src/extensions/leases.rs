@@ -4,38 +4,40 @@
 //! the promises of a quorum are valid, no other leader can exist. This is the only part of the
 //! algorithm whose safety depends on clocks; see [`Leases`].
 
-use crate::Leases;
-use crate::config::{ELECTION_MAX, nanos};
+use core::time::Duration;
+
+use crate::config::ELECTION_MAX;
 use crate::figure2::leader::{Peers, reached_by_quorum};
 use crate::figure2::server::Server;
+use crate::{Instant, Leases};
 
 /// A follower's promise to vote only for the target of a leadership transfer.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Promise {
-    pub(super) until: u64,
+    pub(super) until: Instant,
 }
 
 impl Promise {
     /// Assumes the longest promise, because the replica may have made one before it restarted.
     pub(crate) fn at_startup(server: &Server) -> Self {
-        let until = server.now.monotonic + longest(server);
+        let until = server.now + longest(server);
         Self { until }
     }
 
-    /// Extends the promise for a reply to the leader, and returns its duration in nanoseconds.
-    pub(crate) fn extend(&mut self, server: &Server) -> u64 {
-        let duration = longest(server).min(server.config.timing.election_nanos());
-        self.until = self.until.max(server.now.monotonic + duration);
+    /// Extends the promise for a reply to the leader, and returns its duration.
+    pub(crate) fn extend(&mut self, server: &Server) -> Duration {
+        let duration = longest(server).min(server.config.timing.election);
+        self.until = self.until.max(server.now + duration);
         duration
     }
 
     pub(crate) fn is_binding(&self, server: &Server) -> bool {
-        server.now.monotonic < self.until
+        server.now < self.until
     }
 
     /// Returns the earliest time from now on at which the promise is not binding.
-    pub(crate) fn expires_at(&self, server: &Server) -> u64 {
-        self.until.max(server.now.monotonic)
+    pub(crate) fn expires_at(&self, server: &Server) -> Instant {
+        self.until.max(server.now)
     }
 }
 
@@ -43,16 +45,16 @@ impl Promise {
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Lease {
     /// The time at which the promise expires, on the leader's clock.
-    pub(super) until: u64,
+    pub(super) until: Instant,
 }
 
 impl Lease {
     /// Records the `promise` in the reply to a request that was sent at `sent_at`.
-    pub(crate) fn extend(&mut self, server: &Server, sent_at: u64, promise: u64) {
+    pub(crate) fn extend(&mut self, server: &Server, sent_at: Instant, promise: Duration) {
         if let Some(Leases { drift, .. }) = server.config.leases {
             // A lease counts from the send time, because the reply may have been delayed.
             let promised_until = sent_at + promise.min(longest(server));
-            self.until = self.until.max(promised_until.saturating_sub(nanos(drift)));
+            self.until = self.until.max(promised_until - drift);
         }
     }
 }
@@ -60,12 +62,11 @@ impl Lease {
 /// Returns whether the promises of a quorum are still valid.
 pub(crate) fn is_held(server: &Server, peers: &Peers) -> bool {
     server.config.leases.is_some()
-        && server.now.monotonic
-            < reached_by_quorum(server, peers, u64::MAX, |peer| peer.lease.until)
+        && server.now < reached_by_quorum(server, peers, Instant::MAX, |peer| peer.lease.until)
 }
 
 /// Returns the longest possible promise, which never exceeds an election timeout.
-fn longest(server: &Server) -> u64 {
+fn longest(server: &Server) -> Duration {
     let leases = server.config.leases;
-    leases.map_or(0, |leases| nanos(leases.longest.min(ELECTION_MAX)))
+    leases.map_or(Duration::ZERO, |leases| leases.longest.min(ELECTION_MAX))
 }

@@ -112,7 +112,7 @@ impl Raft {
             last_log: self.server.log.last(),
             kind,
             rpc_id: self.server.next_rpc_id(),
-            sent_at: self.server.now.monotonic,
+            sent_at: self.server.now,
             timeout_estimate: self.server.timeouts.estimate(), // Extension
         };
         let votes = BTreeSet::new();
@@ -163,10 +163,10 @@ impl Raft {
     fn become_leader(&mut self) {
         let server = &mut self.server;
         server.leader = Some(server.config.id);
-        server.last_contact = server.now.monotonic;
+        server.last_contact = server.now;
         server.election_timer.stop();
         // Figure 2, Leaders, rule 1: the first heartbeats are due immediately.
-        server.heartbeat_timer.start(server.now.monotonic);
+        server.heartbeat_timer.start(server.now);
         server.reads.restart(); // Thesis §6.4
         server.timeouts.record_leader(); // Extension
         self.state = ServerState::Leader(Leader::new(server));
@@ -177,11 +177,11 @@ impl Server {
     /// Restarts the election timer with a random duration between one and two election timeouts,
     /// so that split votes are rare (Raft §5.2).
     pub(crate) fn reset_election_timer(&mut self) {
-        let now = self.now.monotonic;
+        let now = self.now;
         let timeout = self.timeouts.next_election(self.config.timing, now);
         // Extension: eligible replicas start their elections first.
         let minimum = timeout * if self.is_eligible_to_lead() { 1 } else { 2 };
-        let deadline = now + minimum + self.random.below(timeout);
+        let deadline = now + minimum + self.random.duration_below(timeout);
         self.election_timer.start(deadline);
     }
 

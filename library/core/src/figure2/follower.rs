@@ -5,6 +5,7 @@
 //! several requests.
 
 use alloc::sync::Arc;
+use core::time::Duration;
 
 use crate::extensions::witness;
 use crate::figure2::server::Server;
@@ -40,7 +41,12 @@ impl Raft {
             prev_log_index,
             hint,
         };
-        let rejection = reply(&self.server, RequestHeader::default(), 0, outcome);
+        let rejection = reply(
+            &self.server,
+            RequestHeader::default(),
+            Duration::ZERO,
+            outcome,
+        );
         self.server.send(from, rejection);
     }
 
@@ -67,7 +73,7 @@ impl Raft {
                 prev_log_index,
                 hint,
             };
-            return server.send(from, reply(server, request.header, 0, outcome));
+            return server.send(from, reply(server, request.header, Duration::ZERO, outcome));
         }
 
         // Figure 2, steps 3 to 5.
@@ -103,7 +109,7 @@ impl Raft {
         let newest = (header > self.follower.last_request).then_some(header);
         let elapsed = server.since_last_contact();
         server.timeouts.follow_leader(newest, elapsed); // Extension
-        server.last_contact = server.now.monotonic;
+        server.last_contact = server.now;
         server.reset_election_timer();
     }
 
@@ -220,7 +226,12 @@ impl FollowerState {
 }
 
 /// Returns the reply to the request with this header. The other fields are for extensions.
-fn reply(server: &Server, request: RequestHeader, promise: u64, outcome: AppendOutcome) -> Body {
+fn reply(
+    server: &Server,
+    request: RequestHeader,
+    promise: Duration,
+    outcome: AppendOutcome,
+) -> Body {
     Body::AppendEntriesReply(AppendEntriesReply {
         outcome,
         request,

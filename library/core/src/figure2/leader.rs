@@ -21,7 +21,7 @@ use crate::thesis::membership::Probes;
 use crate::thesis::pipeline::Pipeline;
 use crate::thesis::proposals::{CommitNotice, Proposals};
 use crate::thesis::transfer::Transfer;
-use crate::{Entry, EntryKind, LogId, MemberId, Proposal, Raft, RaftEvent, Rejection};
+use crate::{Entry, EntryKind, Instant, LogId, MemberId, Proposal, Raft, RaftEvent, Rejection};
 
 /// Figure 2, volatile state on leaders. It is reinitialized after each election.
 #[derive(Clone, Debug, Hash)]
@@ -161,7 +161,7 @@ impl Leader {
             position: LogId::new(server.log.last().index + 1, server.current_term),
             proposal: number,
             kind: proposal.kind,
-            time: server.log.next_time(server.now.wall),
+            time: server.log.next_time(server.wall_time),
             checksum: proposal.checksum,
             payload: proposal.payload,
         };
@@ -202,7 +202,7 @@ impl Leader {
             return;
         };
         // Thesis and extensions.
-        let sent_at = reply.request.sent_at.min(server.now.monotonic);
+        let sent_at = reply.request.sent_at.min(server.now);
         peer.read_round = peer.read_round.max(reply.request.read_round);
         peer.link.record_reply(server, sent_at);
         peer.health.record_reply(&reply);
@@ -224,7 +224,13 @@ impl Leader {
 
     /// Figure 2, Leaders, rule 3: updates `match_index` and `next_index`, because the follower's
     /// log matches the leader's and is durable up to `index`.
-    fn handle_success(&mut self, server: &mut Server, from: MemberId, index: u64, sent_at: u64) {
+    fn handle_success(
+        &mut self,
+        server: &mut Server,
+        from: MemberId,
+        index: u64,
+        sent_at: Instant,
+    ) {
         let Some(peer) = self.peers.get_mut(&from) else {
             return;
         };
@@ -288,7 +294,7 @@ impl Progress {
     ) {
         // Extension: the follower has lost entries if it rejects one after acknowledging it. An
         // earlier request proves nothing, because its reply may have been delayed.
-        let sent_at = request.sent_at.min(server.now.monotonic);
+        let sent_at = request.sent_at.min(server.now);
         if prev_log_index <= self.match_index && sent_at > self.link.progress_at() {
             self.match_index = 0;
         }
@@ -324,7 +330,7 @@ impl Progress {
             // Thesis and extensions.
             header: self.link.next_header(server),
             compact_to: self.compaction.index(),
-            time: server.now.wall,
+            time: server.wall_time,
             acknowledged: self.acknowledged.index(),
         };
         self.commit_notice.record_sent(&request);
@@ -345,28 +351,28 @@ impl Progress {
 
 /// Returns the highest value that a majority of the voters has reached. `own` is the leader's
 /// value, and `value_of` returns the value of a follower.
-pub(crate) fn reached_by_quorum(
+pub(crate) fn reached_by_quorum<T: Copy + Default + Ord>(
     server: &Server,
     peers: &Peers,
-    own: u64,
-    value_of: impl Fn(&Progress) -> u64,
-) -> u64 {
+    own: T,
+    value_of: impl Fn(&Progress) -> T,
+) -> T {
     let members = server.membership();
     members.reached_by_quorum(member_value(server, peers, own, value_of))
 }
 
 /// Returns a function that maps each member to its value.
-pub(crate) fn member_value(
+pub(crate) fn member_value<T: Copy + Default>(
     server: &Server,
     peers: &Peers,
-    own: u64,
-    value_of: impl Fn(&Progress) -> u64,
-) -> impl Fn(MemberId) -> u64 {
+    own: T,
+    value_of: impl Fn(&Progress) -> T,
+) -> impl Fn(MemberId) -> T {
     move |id| {
         if id == server.config.id {
             own
         } else {
-            peers.get(&id).map_or(0, &value_of)
+            peers.get(&id).map(&value_of).unwrap_or_default()
         }
     }
 }

@@ -24,6 +24,7 @@
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use core::mem;
+use core::time::Duration;
 
 use crate::disk::Disk;
 use crate::extensions::health::Health;
@@ -39,8 +40,8 @@ use crate::thesis::reads::Reads;
 use crate::timer::Timer;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
-    Config, HardState, IgnoreReason, MemberId, Membership, Message, Now, Outputs, Raft, RaftEvent,
-    Rejection, ReplicaId, Restored, VoteRejection, Write,
+    Config, HardState, IgnoreReason, Instant, MemberId, Membership, Message, Now, Outputs, Raft,
+    RaftEvent, Rejection, ReplicaId, Restored, VoteRejection, Write,
 };
 
 /// The maximum term increase that a single message can cause.
@@ -78,14 +79,16 @@ pub(crate) struct Server {
     pub(crate) leader: Option<MemberId>,
     /// On a follower, the arrival time of the last message from the leader. On the leader, the send
     /// time of the latest requests that a quorum has acknowledged.
-    pub(crate) last_contact: u64,
+    pub(crate) last_contact: Instant,
     /// Stopped on the leader.
     pub(crate) election_timer: Timer,
     pub(crate) heartbeat_timer: Timer,
 
     // The replica's environment.
     pub(crate) config: Config,
-    pub(crate) now: Now,
+    pub(crate) now: Instant,
+    /// The timestamp for new entries, which affects no decision.
+    pub(crate) wall_time: u64,
     pub(crate) random: Random,
     pub(crate) disk: Disk,
     /// The id of the most recent request. It starts at a random value, so that replies to an
@@ -119,7 +122,7 @@ impl Raft {
         if !server.disk.has_unwritten() && !server.log.has_unwritten() {
             return;
         }
-        let (id, base) = server.disk.begin_write(server.now.monotonic);
+        let (id, base) = server.disk.begin_write(server.now);
         server.out.write = Some(Write {
             id,
             hard_state: HardState {
@@ -136,7 +139,7 @@ impl Raft {
     /// Continues the work that was waiting for the writes up to `write` to become durable.
     pub(crate) fn handle_synced(&mut self, write: u64) {
         let server = &mut self.server;
-        server.disk.synced(write, server.now.monotonic);
+        server.disk.synced(write, server.now);
         server.log.synced(write);
         let replies = server.outbox.release(write, server.current_term);
         server.out.messages.extend(replies);
@@ -224,6 +227,7 @@ impl Server {
     pub(crate) fn new(config: Config, restored: Restored, now: Now) -> Self {
         let hard_state = restored.hard_state;
         let log = Log::new(restored);
+        let started_at = Instant::from_nanos(now.monotonic);
         // The paper restarts `commit_index` and `last_applied` at zero. A snapshot and the stored
         // commit index let them start later.
         let snapshot = log.base().index;
@@ -235,10 +239,11 @@ impl Server {
             commit_index: hard_state.commit_index.clamp(snapshot, last),
             last_applied: snapshot,
             leader: None,
-            last_contact: now.monotonic,
+            last_contact: started_at,
             election_timer: Timer::default(),
             heartbeat_timer: Timer::default(),
-            now,
+            now: started_at,
+            wall_time: now.wall,
             random: Random::new(&config),
             disk: Disk::default(),
             last_rpc_id: config.first_rpc_id(),
@@ -335,9 +340,9 @@ impl Server {
         self.leader.map(|leader| leader.replica)
     }
 
-    /// Returns the nanoseconds since [`last_contact`](Self::last_contact).
-    pub(crate) fn since_last_contact(&self) -> u64 {
-        self.now.monotonic.saturating_sub(self.last_contact)
+    /// Returns the time since [`last_contact`](Self::last_contact).
+    pub(crate) fn since_last_contact(&self) -> Duration {
+        self.now - self.last_contact
     }
 
     /// Returns whether `term` is more than [`TERM_STEP_MAX`] above the current term.
@@ -348,12 +353,12 @@ impl Server {
     /// Ensures that the heartbeat timer expires within one interval. Followers use this timer to
     /// retry requests.
     pub(crate) fn schedule_heartbeat(&mut self) {
-        let next = self.now.monotonic + self.config.timing.heartbeat_nanos();
+        let next = self.now + self.config.timing.heartbeat;
         self.heartbeat_timer.start_no_later_than(next);
     }
 
-    /// Extension: returns the election timeout in nanoseconds, adapted to the network.
-    pub(crate) fn election_timeout(&self) -> u64 {
+    /// Extension: returns the election timeout, adapted to the network.
+    pub(crate) fn election_timeout(&self) -> Duration {
         self.timeouts.effective(self.config.timing)
     }
 

@@ -4,16 +4,16 @@
 //! divided into *rounds*, each of which covers the entries that the leader had at its start. A
 //! follower has caught up if it completes a round within its election timeout.
 
-use crate::MemberId;
 use crate::figure2::leader::{Peers, Progress};
 use crate::figure2::server::Server;
+use crate::{Instant, MemberId};
 
 /// The current round of one follower.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Round {
     /// The index that completes this round.
     target: u64,
-    pub(super) deadline: u64,
+    pub(super) deadline: Instant,
     /// The target of the previous round, if the follower reached it in time.
     completed: Option<u64>,
 }
@@ -30,7 +30,7 @@ impl Round {
 
 /// Starts the next round for each follower whose round is complete or has timed out.
 pub(crate) fn advance_rounds(server: &Server, peers: &mut Peers) {
-    let now = server.now.monotonic;
+    let now = server.now;
     for peer in peers.values_mut() {
         let is_complete = peer.match_index >= peer.catch_up.target;
         if is_complete || now >= peer.catch_up.deadline {

@@ -14,7 +14,7 @@ impl Raft {
         };
         let server = &mut self.server;
         let peers = &leader.peers;
-        let now = server.now.monotonic;
+        let now = server.now;
         server.last_contact =
             reached_by_quorum(server, peers, now, |peer| peer.link.confirmed_at());
         let estimate = timeouts::estimate_for_quorum(server, peers);

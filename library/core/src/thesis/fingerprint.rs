@@ -1,11 +1,11 @@
 //! Normalizes the state of this directory for [`Raft::fingerprint`].
 
-use crate::Raft;
 use crate::figure2::server::ServerState;
 use crate::fingerprint::Origin;
+use crate::{Instant, Raft};
 
 pub(crate) fn normalize(raft: &mut Raft, origin: Origin) {
-    raft.server.reads.began_at = 0;
+    raft.server.reads.began_at = Instant::ZERO;
     let ServerState::Leader(leader) = &mut raft.state else {
         return;
     };

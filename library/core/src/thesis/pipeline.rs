@@ -11,15 +11,17 @@
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
+use core::time::Duration;
 
 use crate::extensions::witness;
 use crate::figure2::leader::{Leader, Progress};
 use crate::figure2::server::Server;
 use crate::message::AppendEntries;
-use crate::{Entry, Fetch, MemberId};
+use crate::time::nanos;
+use crate::{Entry, Fetch, Instant, MemberId};
 
-/// The round-trip time that `Config::max_in_flight_messages` is meant for, in nanoseconds.
-const WINDOW_ROUND_TRIP: u64 = 20_000_000;
+/// The round-trip time that `Config::max_in_flight_messages` is meant for.
+const WINDOW_ROUND_TRIP: Duration = Duration::from_millis(20);
 
 /// The messages in flight to one follower.
 #[derive(Clone, Debug, Default, Hash)]
@@ -101,7 +103,7 @@ impl Progress {
             Mode::Probe => true,
             Mode::Replicate => {
                 let bytes: usize = in_flight.iter().map(|(_, bytes)| bytes).sum();
-                let scale = 1 + self.link.round_trip() / WINDOW_ROUND_TRIP;
+                let scale = 1 + nanos(self.link.round_trip()) / nanos(WINDOW_ROUND_TRIP);
                 let has_room = in_flight.len() / (scale as usize) < config.max_in_flight_messages
                     && bytes < config.max_in_flight_bytes;
                 has_room || in_flight.is_empty()
@@ -125,7 +127,7 @@ impl Progress {
 
     /// Handles the successful reply to a request that was sent at `sent_at`. `previous` is the
     /// match index before the reply.
-    pub(crate) fn advance_pipeline(&mut self, server: &Server, previous: u64, sent_at: u64) {
+    pub(crate) fn advance_pipeline(&mut self, server: &Server, previous: u64, sent_at: Instant) {
         let pipeline = &mut self.pipeline;
         let needs_only_entries = match pipeline.mode {
             Mode::Probe | Mode::Paused => true,
@@ -134,7 +136,7 @@ impl Progress {
         };
         if needs_only_entries {
             // Do not resend the entries of a probe that may still be in transit.
-            let is_in_transit = server.now.monotonic < self.link.transfer_until();
+            let is_in_transit = server.now < self.link.transfer_until();
             let probe = pipeline.in_flight.pop_front().filter(|_| is_in_transit);
             pipeline.set_mode(Mode::Replicate);
             if let Some((last, _)) = probe {
@@ -197,11 +199,11 @@ impl Progress {
     /// has the current commit index. The next heartbeat is then scheduled earlier, so that the
     /// follower goes no longer than one interval without a message.
     pub(crate) fn postpone_heartbeat(&self, server: &mut Server) -> bool {
-        let now = server.now.monotonic;
-        let interval = server.config.timing.heartbeat_nanos();
+        let now = server.now;
+        let interval = server.config.timing.heartbeat;
         let is_current = self.commit_notice.is_current(server);
         let advanced_at = self.link.advanced_at();
-        let recent = advanced_at.filter(|sent_at| now < sent_at + interval / 2 && is_current);
+        let recent = advanced_at.filter(|&sent_at| now < sent_at + interval / 2 && is_current);
         if let Some(sent_at) = recent {
             server
                 .heartbeat_timer

@@ -5,8 +5,6 @@
 //! when it reconnects. With *leader stickiness* (thesis §4.2.3), a replica that has a live leader
 //! grants neither votes nor pre-votes.
 
-use core::time::Duration;
-
 use crate::extensions::witness;
 use crate::figure2::server::ServerState;
 use crate::message::{Body, RequestVote, VoteKind};
@@ -16,8 +14,8 @@ impl Raft {
     /// Starts a pre-vote after an election timeout.
     pub(crate) fn start_pre_vote(&mut self) {
         let server = &self.server;
-        let silence = Duration::from_nanos(server.since_last_contact());
-        let reason = match server.timeouts.crashed_leader(server.now.monotonic) {
+        let silence = server.since_last_contact();
+        let reason = match server.timeouts.crashed_leader(server.now) {
             Some(leader) => Campaign::Crash(leader.replica),
             None => Campaign::Silence(server.leader_id(), silence),
         };
@@ -103,7 +101,7 @@ impl Raft {
         // Check that there is no live leader, because the request may be a delayed one that the
         // current leader sent as a candidate during an earlier leadership transfer.
         let is_free = matches!(self.state, ServerState::Follower) && !self.has_live_leader();
-        let crashed = server.timeouts.crashed_leader(server.now.monotonic);
+        let crashed = server.timeouts.crashed_leader(server.now);
         let is_waiting = !server.is_eligible_to_lead() || crashed.is_some();
         if is_free && is_waiting && !witness::has_discarded_after(server, last_log) {
             self.handle_election_timeout();
@@ -115,8 +113,8 @@ impl Raft {
     /// log.
     pub(crate) fn may_campaign(&self) -> bool {
         let server = &self.server;
-        let now = server.now.monotonic;
-        let timeout = server.config.timing.election_nanos();
+        let now = server.now;
+        let timeout = server.config.timing.election;
         !self.is_removed && !server.disk.is_stalled(now, timeout)
     }
 
@@ -131,7 +129,7 @@ impl Raft {
     /// election of a near candidate.
     fn has_live_leader(&self) -> bool {
         let server = &self.server;
-        let is_recent = server.since_last_contact() < server.config.timing.election_nanos();
+        let is_recent = server.since_last_contact() < server.config.timing.election;
         self.is_leader() || (server.leader.is_some() && is_recent)
     }
 }

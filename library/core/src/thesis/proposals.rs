@@ -12,6 +12,7 @@
 //!   proposals.
 
 use alloc::collections::BTreeMap;
+use core::time::Duration;
 
 use crate::extensions::health::could_take_over;
 use crate::figure2::leader::Leader;
@@ -19,7 +20,7 @@ use crate::figure2::server::{Server, ServerState};
 use crate::message::{AppendEntries, Body, Forward};
 use crate::thesis::transfer::Transfer;
 use crate::timer::Timer;
-use crate::{Entry, MemberId, Proposal, Raft, Rejection};
+use crate::{Entry, Instant, MemberId, Proposal, Raft, Rejection};
 
 /// Returns the prefix of a proposal number, which is its upper 32 bits. Each process picks a random
 /// prefix and uses the lower 32 bits as a counter.
@@ -71,9 +72,9 @@ impl Proposals {
     }
 }
 
-/// How long a new commit index waits for entries to carry it, in nanoseconds. A client often
+/// How long a new commit index waits for entries to carry it. A client often
 /// proposes its next command within this time, which saves a request and a reply per follower.
-const COMMIT_NOTICE_DELAY: u64 = 500_000;
+const COMMIT_NOTICE_DELAY: Duration = Duration::from_micros(500);
 
 /// Decides when the leader sends a follower the commit index without entries: immediately if the
 /// follower awaits the commit, and otherwise after [`COMMIT_NOTICE_DELAY`].
@@ -104,7 +105,7 @@ impl CommitNotice {
     /// Starts the timer if a notice would let the follower apply entries that it has acknowledged,
     /// and returns whether a notice is due.
     pub(crate) fn poll(&mut self, server: &Server, match_index: u64, transfer: &Transfer) -> bool {
-        let now = server.now.monotonic;
+        let now = server.now;
         if transfer.is_active() {
             // A reply from the next term would depose a removed leader before it reports its
             // removal. The next leader announces the commit index instead.
@@ -122,12 +123,14 @@ impl CommitNotice {
 
 impl Raft {
     /// Returns when the next commit notice is due.
-    pub(crate) fn next_commit_notice_at(&self) -> Option<u64> {
+    pub(crate) fn next_commit_notice_at(&self) -> Option<Instant> {
         let ServerState::Leader(leader) = &self.state else {
             return None;
         };
         let peers = leader.peers.values();
-        peers.filter_map(|peer| peer.commit_notice.timer.0).min()
+        peers
+            .filter_map(|peer| peer.commit_notice.timer.deadline)
+            .min()
     }
 
     /// Forwards a proposal to the leader.

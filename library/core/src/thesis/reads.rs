@@ -14,7 +14,7 @@ use crate::extensions::leases;
 use crate::figure2::leader::{Leader, reached_by_quorum};
 use crate::figure2::server::Server;
 use crate::message::Body;
-use crate::{LeaderQuery, MemberId, Raft, Rejection};
+use crate::{Instant, LeaderQuery, MemberId, Raft, Rejection};
 
 /// The maximum number of reads that can wait for a read index.
 const READS_MAX: usize = 1 << 16;
@@ -44,7 +44,7 @@ pub(crate) struct Reads {
     /// The id of the latest round. The leader includes it in every request.
     latest_round: u64,
     /// When the latest round began.
-    pub(super) began_at: u64,
+    pub(super) began_at: Instant,
     /// Whether the follower's request must be sent again.
     is_repeat_due: bool,
 }
@@ -99,14 +99,14 @@ impl Reads {
     }
 
     /// Returns when the waiting reads get a round even if the previous one is still unconfirmed.
-    pub(crate) fn next_round_at(&self, server: &Server) -> Option<u64> {
+    pub(crate) fn next_round_at(&self, server: &Server) -> Option<Instant> {
         let may_overlap = !self.waiting.is_empty() && (1..ROUNDS_MAX).contains(&self.rounds.len());
-        may_overlap.then(|| self.began_at + server.election_timeout() / ROUNDS_MAX as u64)
+        may_overlap.then(|| self.began_at + server.election_timeout() / ROUNDS_MAX as u32)
     }
 
     fn is_round_due(&self, server: &Server) -> bool {
         match self.next_round_at(server) {
-            Some(due_at) => due_at <= server.now.monotonic,
+            Some(due_at) => due_at <= server.now,
             None => self.rounds.is_empty() && !self.waiting.is_empty(),
         }
     }
@@ -197,7 +197,7 @@ fn add_round(server: &mut Server) {
     let id = server.next_rpc_id();
     let reads = &mut server.reads;
     reads.latest_round = id;
-    reads.began_at = server.now.monotonic;
+    reads.began_at = server.now;
     reads.rounds.push_back(Round {
         id,
         index: server.commit_index,
@@ -216,7 +216,7 @@ fn report_read_index(server: &mut Server, readers: Vec<Reader>, index: u64) {
                 number,
                 term: server.current_term,
                 index,
-                time: server.log.next_time(server.now.wall),
+                time: server.log.next_time(server.wall_time),
                 query,
             }),
         }

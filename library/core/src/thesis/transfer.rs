@@ -8,7 +8,7 @@ use crate::extensions::health::could_take_over;
 use crate::figure2::leader::{Leader, Progress};
 use crate::figure2::server::{Server, ServerState};
 use crate::message::{Body, VoteKind};
-use crate::{Campaign, MemberId, Raft, RaftEvent, ReplicaId, StepDown, TransferReason};
+use crate::{Campaign, Instant, MemberId, Raft, RaftEvent, ReplicaId, StepDown, TransferReason};
 
 /// The leadership transfers of one term.
 #[derive(Clone, Copy, Debug, Default, Hash)]
@@ -23,7 +23,7 @@ pub(super) struct Attempt {
     to: MemberId,
     reason: TransferReason,
     /// When the leader aborts the transfer.
-    pub(super) until: u64,
+    pub(super) until: Instant,
     /// Whether TimeoutNow was sent.
     is_sent: bool,
 }
@@ -88,7 +88,7 @@ impl Leader {
             self.transfer.active = Some(Attempt {
                 to,
                 reason,
-                until: server.now.monotonic + peer.link.timeout(server),
+                until: server.now + peer.link.timeout(server),
                 is_sent: false,
             });
             self.send_timeout_now(server);
@@ -97,7 +97,7 @@ impl Leader {
 
     /// Aborts a transfer that has timed out, and starts the next one if necessary.
     pub(crate) fn check_transfer(&mut self, server: &mut Server) {
-        let now = server.now.monotonic;
+        let now = server.now;
         self.transfer.active.take_if(|attempt| now >= attempt.until);
         self.transfer_if_ineligible(server);
     }

@@ -10,9 +10,9 @@ use littleraft_core::message::{
     SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
-    Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, LogId, Member,
-    MemberId, Membership, Message, Proposal, Rejection, Replacement, ReplicaId, Role, SnapshotMeta,
-    Timing,
+    Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, Instant, LogId,
+    Member, MemberId, Membership, Message, Proposal, Rejection, Replacement, ReplicaId, Role,
+    SnapshotMeta, Timing,
 };
 
 /// A generator of random values of all types.
@@ -39,10 +39,10 @@ impl Any {
     fn header(&mut self) -> RequestHeader {
         RequestHeader {
             rpc_id: self.number(),
-            sent_at: self.number(),
+            sent_at: Instant::from_nanos(self.number()),
             read_round: self.number(),
-            timeout_estimate: self.number(),
-            transfer_allowance: self.number(),
+            timeout_estimate: Duration::from_nanos(self.number()),
+            transfer_allowance: Duration::from_nanos(self.number()),
         }
     }
 
@@ -254,14 +254,14 @@ impl Any {
                 rpc_id: self.number(),
                 kind: self.vote_kind(),
                 last_log: self.position(),
-                sent_at: self.number(),
-                timeout_estimate: self.number(),
+                sent_at: Instant::from_nanos(self.number()),
+                timeout_estimate: Duration::from_nanos(self.number()),
             }),
             1 => Body::RequestVoteReply(RequestVoteReply {
                 rpc_id: self.number(),
                 kind: self.vote_kind(),
                 vote_granted: self.truth(),
-                sent_at: self.number(),
+                sent_at: Instant::from_nanos(self.number()),
             }),
             2 => Body::AppendEntries(AppendEntries {
                 header: self.header(),
@@ -274,7 +274,7 @@ impl Any {
             }),
             3 => Body::AppendEntriesReply(AppendEntriesReply {
                 request: self.header(),
-                promise: self.number(),
+                promise: Duration::from_nanos(self.number()),
                 is_eligible_to_lead: self.truth(),
                 is_slow: self.truth(),
                 outcome: match (self.truth(), self.truth()) {
@@ -509,10 +509,10 @@ fn message_encoding_is_stable() {
         body: Body::AppendEntries(AppendEntries {
             header: RequestHeader {
                 rpc_id: 0x11,
-                sent_at: 0x12,
+                sent_at: Instant::from_nanos(0x12),
                 read_round: 0x13,
-                timeout_estimate: 0x14,
-                transfer_allowance: 0x15,
+                timeout_estimate: Duration::from_nanos(0x14),
+                transfer_allowance: Duration::from_nanos(0x15),
             },
             prev_log: LogId::new(4, 1),
             leader_commit: 3,

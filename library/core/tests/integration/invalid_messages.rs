@@ -10,8 +10,8 @@ use littleraft_core::message::{
     SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
-    Codec, Entry, EntryKind, Fetch, Input, LogId, Membership, Message, Now, Proposal, Raft,
-    Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
+    Codec, Entry, EntryKind, Fetch, Input, Instant, LogId, Membership, Message, Now, Proposal,
+    Raft, Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
 };
 
 use crate::peer::{config, member_id, message, voters};
@@ -112,7 +112,7 @@ impl TestReplica {
                         rpc_id: vote.rpc_id,
                         kind: vote.kind,
                         vote_granted: true,
-                        sent_at: 0,
+                        sent_at: Instant::ZERO,
                     };
                     replica.receive(2, request.term, Body::RequestVoteReply(granted));
                 }
@@ -236,12 +236,12 @@ fn acknowledgment_beyond_the_log_is_ignored() {
         let reply = AppendEntriesReply {
             request: RequestHeader {
                 rpc_id: 1,
-                sent_at: replica.now,
+                sent_at: Instant::from_nanos(replica.now),
                 read_round: 0,
-                timeout_estimate: 0,
-                transfer_allowance: 0,
+                timeout_estimate: Duration::ZERO,
+                transfer_allowance: Duration::ZERO,
             },
-            promise: 0,
+            promise: Duration::ZERO,
             is_eligible_to_lead: true,
             is_slow: false,
             outcome: AppendOutcome::Matched(index),
@@ -363,14 +363,14 @@ impl Any {
                 rpc_id: number,
                 kind: ballots[self.below(3) as usize],
                 last_log: self.position(raft),
-                sent_at: 0,
-                timeout_estimate: 0,
+                sent_at: Instant::ZERO,
+                timeout_estimate: Duration::ZERO,
             }),
             1 => Body::RequestVoteReply(RequestVoteReply {
                 rpc_id: number,
                 kind: ballots[self.below(3) as usize],
                 vote_granted: self.below(4) > 0,
-                sent_at: 0,
+                sent_at: Instant::ZERO,
             }),
             2 | 3 => {
                 let prev = self.position(raft);
@@ -379,10 +379,10 @@ impl Any {
                 Body::AppendEntries(AppendEntries {
                     header: RequestHeader {
                         rpc_id: number,
-                        sent_at: self.number(1),
+                        sent_at: Instant::from_nanos(self.number(1)),
                         read_round: self.number(1),
-                        timeout_estimate: 0,
-                        transfer_allowance: 0,
+                        timeout_estimate: Duration::ZERO,
+                        transfer_allowance: Duration::ZERO,
                     },
                     prev_log: prev,
                     leader_commit: self.number(last),
@@ -397,12 +397,12 @@ impl Any {
             4 | 5 => Body::AppendEntriesReply(AppendEntriesReply {
                 request: RequestHeader {
                     rpc_id: number,
-                    sent_at: self.number(1),
+                    sent_at: Instant::from_nanos(self.number(1)),
                     read_round: self.number(1),
-                    timeout_estimate: 0,
-                    transfer_allowance: 0,
+                    timeout_estimate: Duration::ZERO,
+                    transfer_allowance: Duration::ZERO,
                 },
-                promise: self.number(0),
+                promise: Duration::from_nanos(self.number(0)),
                 is_eligible_to_lead: true,
                 is_slow: false,
                 outcome: match self.below(5) {
@@ -439,10 +439,10 @@ impl Any {
                 2 => Body::Heartbeat(Heartbeat {
                     header: RequestHeader {
                         rpc_id: number,
-                        sent_at: self.number(1),
+                        sent_at: Instant::from_nanos(self.number(1)),
                         read_round: self.number(1),
-                        timeout_estimate: 0,
-                        transfer_allowance: 0,
+                        timeout_estimate: Duration::ZERO,
+                        transfer_allowance: Duration::ZERO,
                     },
                     leader_commit: self.number(last),
                 }),

@@ -11,8 +11,8 @@ use littleraft_core::message::{
     RequestVoteReply, VoteKind,
 };
 use littleraft_core::{
-    Apply, Config, Entry, EntryKind, HardState, Input, Leases, LogId, Message, Now, Outputs,
-    Proposal, Raft, Rejection, Restored, SnapshotMeta, State, Timing,
+    Apply, Config, Entry, EntryKind, HardState, Input, Instant, Leases, LogId, Message, Now,
+    Outputs, Proposal, Raft, Rejection, Restored, SnapshotMeta, State, Timing,
 };
 
 use crate::peer::{config, member_id, message, voters};
@@ -110,7 +110,7 @@ fn elect(raft: &mut Raft, now: Now) -> Vec<Message> {
                 rpc_id: vote.rpc_id,
                 kind: vote.kind,
                 vote_granted: true,
-                sent_at: 0,
+                sent_at: Instant::ZERO,
             }),
             ..message.clone()
         };
@@ -447,7 +447,7 @@ fn acknowledged(message: &Message) -> Option<Message> {
         to: message.from,
         body: Body::AppendEntriesReply(AppendEntriesReply {
             request: append.header,
-            promise: 0,
+            promise: Duration::ZERO,
             is_eligible_to_lead: true,
             is_slow: false,
             outcome: AppendOutcome::Matched(last),
@@ -494,8 +494,8 @@ fn election_timeout_doubles_without_a_leader() {
             rpc_id: term,
             kind: VoteKind::Vote,
             last_log: LogId::new(1, 1),
-            sent_at: 0,
-            timeout_estimate: 0,
+            sent_at: Instant::ZERO,
+            timeout_estimate: Duration::ZERO,
         };
         raft.step(
             now,

@@ -1,12 +1,15 @@
 //! Tests that failed operations are retried later, because an immediate retry would probably fail
 //! again.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use littleraft_core::message::{
     AppendEntriesReply, AppendOutcome, Body, RequestHeader, RequestVoteReply,
 };
 use littleraft_core::{
-    EntryKind, HardState, Input, LogId, Message, Now, Proposal, Raft, Restored, SnapshotMeta, State,
+    EntryKind, HardState, Input, Instant, LogId, Message, Now, Proposal, Raft, Restored,
+    SnapshotMeta, State,
 };
 
 use crate::peer::{config, message, voters};
@@ -62,11 +65,11 @@ fn answer(raft: &mut Raft, now: Now, request: Message) {
             rpc_id: vote.rpc_id,
             kind: vote.kind,
             vote_granted: true,
-            sent_at: 0,
+            sent_at: Instant::ZERO,
         }),
         Body::AppendEntries(append) => Body::AppendEntriesReply(AppendEntriesReply {
             request: append.header,
-            promise: 0,
+            promise: Duration::ZERO,
             is_eligible_to_lead: true,
             is_slow: false,
             outcome: AppendOutcome::Rejected {
@@ -102,7 +105,7 @@ fn leader_abandons_fetch_once_follower_has_the_entries() {
     let mut has = |index| {
         let reply = Body::AppendEntriesReply(AppendEntriesReply {
             request: RequestHeader::default(),
-            promise: 0,
+            promise: Duration::ZERO,
             is_eligible_to_lead: true,
             is_slow: false,
             outcome: AppendOutcome::Matched(index),

@@ -8,7 +8,6 @@ use super::fixture::{Cluster, Node, SECOND, TICK, TIMEOUT, empty_append, outcome
 use crate::Pending;
 use crate::error::{ProposeError, TransferError, Unavailable, UnknownCause};
 use crate::proposal::ProposeOptions;
-use crate::time::nanos;
 
 fn with_timeout(time: Duration) -> ProposeOptions {
     ProposeOptions::new().timeout(time)
@@ -160,7 +159,7 @@ fn raised_election_timeout_at_most_doubles_default_deadlines() {
     let requests = [with_timeout(TIMEOUT), ProposeOptions::new()]
         .map(|options| node.replica.propose_with("x".into(), options));
     let mut append = empty_append();
-    append.header.timeout_estimate = nanos(9 * SECOND);
+    append.header.timeout_estimate = 9 * SECOND;
     node.receive(Body::AppendEntries(append));
     for (seconds, have_expired) in [(4, [false, false]), (5, [true, false]), (1, [true, true])] {
         node.advance(seconds * SECOND);

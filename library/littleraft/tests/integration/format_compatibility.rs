@@ -213,6 +213,8 @@ const NEWER_KINDS: [u8; 0] = [];
 fn values_of(message: &Message) -> String {
     let text = format!("{message:?}");
     let words = text.split(|char: char| !char.is_alphanumeric());
+    // The fixture has the encoded number for a time in nanoseconds.
+    let words = words.map(|word| word.strip_suffix("ns").unwrap_or(word));
     let is_value = |word: &&str| {
         word.starts_with(|char: char| char.is_ascii_digit()) || ["true", "false"].contains(word)
     };

@@ -11,18 +11,18 @@ use littleraft_core::message::{
     SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
-    Change, ChangeError, Codec, Entry, EntryKind, LogId, Member, MemberId, Membership, Message,
-    Proposal, Rejection, Replacement, ReplicaId, Role, SnapshotMeta, Timing,
+    Change, ChangeError, Codec, Entry, EntryKind, Instant, LogId, Member, MemberId, Membership,
+    Message, Proposal, Rejection, Replacement, ReplicaId, Role, SnapshotMeta, Timing,
 };
 
 const ID: ReplicaId = ReplicaId(8);
 const POSITION: LogId = LogId { term: 9, index: 10 };
 const HEADER: RequestHeader = RequestHeader {
     rpc_id: 11,
-    sent_at: 12,
+    sent_at: Instant::from_nanos(12),
     read_round: 13,
-    timeout_estimate: 14,
-    transfer_allowance: 17,
+    timeout_estimate: Duration::from_nanos(14),
+    transfer_allowance: Duration::from_nanos(17),
 };
 const TIMING: Timing = Timing {
     heartbeat: Duration::from_millis(15),
@@ -101,17 +101,17 @@ fn elections() -> Vec<Body> {
     ];
     for kind in [VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer] {
         let number = 41;
-        let sent = 42;
+        let sent_at = Instant::from_nanos(42);
         bodies.push(Body::RequestVote(RequestVote {
             rpc_id: number,
-            sent_at: sent,
-            timeout_estimate: 43,
+            sent_at,
+            timeout_estimate: Duration::from_nanos(43),
             kind,
             last_log: POSITION,
         }));
         bodies.push(Body::RequestVoteReply(RequestVoteReply {
             rpc_id: number,
-            sent_at: sent,
+            sent_at,
             kind,
             vote_granted: kind == VoteKind::PreVote,
         }));
@@ -162,7 +162,7 @@ fn replication() -> Vec<Body> {
     let replies = outcomes.map(|outcome| {
         Body::AppendEntriesReply(AppendEntriesReply {
             request: HEADER,
-            promise: 59,
+            promise: Duration::from_nanos(59),
             is_eligible_to_lead: true,
             is_slow: false,
             outcome,

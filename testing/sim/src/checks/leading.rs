@@ -73,7 +73,8 @@ impl Leading {
         if let Body::AppendEntriesReply(reply) = &message.body
             && leadership.term == message.term
         {
-            (peer.received_at, peer.estimate) = (now, reply.request.timeout_estimate);
+            peer.received_at = now;
+            peer.estimate = reply.request.timeout_estimate.as_nanos() as u64;
             if let AppendOutcome::Matched(index) = reply.outcome {
                 peer.matched = peer.matched.max(index);
             }

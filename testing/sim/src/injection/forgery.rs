@@ -1,7 +1,9 @@
 //! Forged messages.
 
-use littleraft_core::LogId;
+use std::time::Duration;
+
 use littleraft_core::message::{Body, RequestVote, VoteKind};
+use littleraft_core::{Instant, LogId};
 
 use crate::events::SimEvent;
 use crate::state_machine::Simulated;
@@ -36,8 +38,8 @@ pub(super) fn forge(world: &mut World<'_, impl Simulated>, id: u64) {
     } else {
         forged.term = highest;
         forged.body = Body::RequestVote(RequestVote {
-            sent_at: 0,
-            timeout_estimate: 0,
+            sent_at: Instant::ZERO,
+            timeout_estimate: Duration::ZERO,
             rpc_id: world.random.next(),
             kind: world
                 .random

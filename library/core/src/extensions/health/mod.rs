@@ -53,7 +53,8 @@ pub(crate) struct PeerHealth {
 
 impl PeerHealth {
     pub(crate) fn record_reply(&mut self, reply: &AppendEntriesReply) {
-        (self.is_eligible_to_lead, self.is_slow) = (reply.is_eligible_to_lead, reply.is_slow);
+        self.is_eligible_to_lead = reply.is_eligible_to_lead;
+        self.is_slow = reply.is_slow;
     }
 
     pub(crate) fn is_slow(&self) -> bool {

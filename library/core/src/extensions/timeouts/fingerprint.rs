@@ -1,9 +1,9 @@
 //! Normalizes the state of this directory for [`Raft::fingerprint`].
 
 use super::{Estimator, LateEntries, Link};
-use crate::Raft;
 use crate::figure2::server::ServerState;
 use crate::fingerprint::Origin;
+use crate::{Instant, Raft};
 
 pub(crate) fn normalize(raft: &mut Raft, origin: Origin) {
     let timeouts = &mut raft.server.timeouts;
@@ -27,7 +27,7 @@ fn normalize_link(link: &mut Link, origin: Origin) {
         last_contact: link.last_contact,
         confirmed_at: link.confirmed_at,
         advanced_at: link.advanced_at,
-        transfer_until: u64::from(link.transfer_until > origin.0),
+        transfer_until: Instant::from_nanos(u64::from(link.transfer_until > origin.0)),
         ..Link::default()
     };
     origin.shift([&mut link.last_contact, &mut link.confirmed_at]);

@@ -1,13 +1,16 @@
 //! The leader's measurements of the links to its followers.
 
+use core::cmp::Reverse;
+use core::time::Duration;
+
 use super::estimator::{Estimator, ROUND_TRIPS};
 use crate::figure2::leader::{Peers, reached_by_quorum};
 use crate::figure2::server::Server;
 use crate::message::{Body, RequestHeader};
-use crate::{Entry, Message, Now};
+use crate::{Entry, Instant, Message};
 
 /// The number of election timeouts after which replication without progress counts as stalled.
-pub(crate) const STALL_TIMEOUTS: u64 = 5;
+pub(crate) const STALL_TIMEOUTS: u32 = 5;
 /// The lowest supported bandwidth to a follower, in bytes per second.
 const BANDWIDTH_MIN: u64 = 16 << 10;
 
@@ -18,25 +21,25 @@ pub(crate) struct Link {
     /// See [`RequestHeader::transfer_allowance`].
     pub(super) allowance: Estimator,
     /// The arrival time of the follower's latest reply.
-    pub(super) last_contact: u64,
+    pub(super) last_contact: Instant,
     /// The send time of the most recent request that the follower has replied to.
-    pub(super) confirmed_at: u64,
+    pub(super) confirmed_at: Instant,
     /// The send time of the most recent request whose reply advanced the match index.
-    pub(super) advanced_at: Option<u64>,
+    pub(super) advanced_at: Option<Instant>,
     /// The time at which the match index last advanced or the follower reconnected.
-    pub(super) progress_at: u64,
+    pub(super) progress_at: Instant,
     /// When the oldest data in flight would arrive at the lowest supported bandwidth. A follower
     /// acknowledges only whole messages, so it is assumed to make progress until then.
-    pub(super) transfer_until: u64,
+    pub(super) transfer_until: Instant,
     /// When data was first lost since the follower last made progress. Data that must still be
     /// resent an election timeout later gets no transfer time, because the link may drop all large
     /// messages.
-    pub(super) lost_at: Option<u64>,
+    pub(super) lost_at: Option<Instant>,
 }
 
 impl Link {
     /// Creates a link to a follower that counts as being in contact at `now`.
-    pub(crate) fn new(now: u64) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         Self {
             last_contact: now,
             confirmed_at: now,
@@ -49,7 +52,7 @@ impl Link {
     pub(crate) fn with_estimate(server: &Server) -> Self {
         Self {
             estimator: Estimator::new(server.timeouts.estimate()),
-            ..Self::new(server.now.monotonic)
+            ..Self::new(server.now)
         }
     }
 
@@ -66,7 +69,7 @@ impl Link {
     pub(crate) fn next_header(&self, server: &mut Server) -> RequestHeader {
         RequestHeader {
             rpc_id: server.next_rpc_id(),
-            sent_at: server.now.monotonic,
+            sent_at: server.now,
             read_round: server.reads.latest_round(),
             timeout_estimate: self.estimator.estimate(),
             transfer_allowance: self.allowance.estimate(),
@@ -74,11 +77,12 @@ impl Link {
     }
 
     /// Records a reply to a request that was sent at `sent_at`. Even a late reply is a contact.
-    pub(crate) fn record_reply(&mut self, server: &Server, sent_at: u64) {
-        let now = server.now.monotonic;
+    pub(crate) fn record_reply(&mut self, server: &Server, sent_at: Instant) {
+        let now = server.now;
         if !self.is_in_contact(server) {
             // The follower has just reconnected, so give it time to make progress.
-            (self.progress_at, self.lost_at) = (now, None);
+            self.progress_at = now;
+            self.lost_at = None;
         }
         self.estimator.skip_first_round_trip(now);
         // A reply that was overtaken has waited for the disk, and not for the network.
@@ -86,7 +90,7 @@ impl Link {
             self.estimator.raise(now, sent_at, server.config.timing);
             self.estimator
                 .lower(now, sent_at, sent_at - self.confirmed_at);
-            let transfer = self.transfer_until.saturating_sub(now);
+            let transfer = self.transfer_until - now;
             let explained = self.estimator.estimate().min(transfer);
             self.allowance.adopt(explained, sent_at - self.confirmed_at);
             self.confirmed_at = sent_at;
@@ -96,9 +100,9 @@ impl Link {
 
     /// Records that `bytes` were sent while no other data was in flight.
     pub(crate) fn begin_transfer(&mut self, server: &Server, bytes: usize) {
-        let now = server.now.monotonic;
+        let now = server.now;
         let timeout = self.timeout(server);
-        if self.lost_at.is_none_or(|at| now < at + timeout) {
+        if self.lost_at.is_none_or(|lost_at| now < lost_at + timeout) {
             self.transfer_until = now + transfer_time(bytes);
         }
     }
@@ -106,71 +110,71 @@ impl Link {
     /// Records that the follower has received data, and that `bytes` are the next to arrive.
     pub(crate) fn continue_transfer(&mut self, server: &Server, bytes: usize) {
         self.lost_at = None;
-        self.transfer_until = server.now.monotonic + transfer_time(bytes);
+        self.transfer_until = server.now + transfer_time(bytes);
     }
 
     /// Records that a request that was sent at `sent_at` has advanced the match index.
-    pub(crate) fn record_advance(&mut self, server: &Server, sent_at: u64, next_bytes: usize) {
+    pub(crate) fn record_advance(&mut self, server: &Server, sent_at: Instant, next_bytes: usize) {
         self.advanced_at = self.advanced_at.max(Some(sent_at));
-        self.progress_at = server.now.monotonic;
+        self.progress_at = server.now;
         self.continue_transfer(server, next_bytes);
     }
 
     /// Records that recent messages may have been lost.
     pub(crate) fn record_loss(&mut self, server: &Server, is_data_in_flight: bool) {
-        let now = server.now.monotonic;
+        let now = server.now;
         if is_data_in_flight {
             self.lost_at.get_or_insert(now);
         }
         self.transfer_until = self.transfer_until.min(now);
     }
 
-    /// Returns the follower's effective election timeout, in nanoseconds.
-    pub(crate) fn timeout(&self, server: &Server) -> u64 {
+    /// Returns the follower's effective election timeout.
+    pub(crate) fn timeout(&self, server: &Server) -> Duration {
         self.estimator.timeout(server.config.timing)
     }
 
-    /// Returns the recent maximum of the round-trip time, in nanoseconds.
-    pub(crate) fn round_trip(&self) -> u64 {
+    /// Returns the recent maximum of the round-trip time.
+    pub(crate) fn round_trip(&self) -> Duration {
         self.estimator.estimate() / ROUND_TRIPS
     }
 
     /// Returns whether the follower has replied within the last election timeout.
     pub(crate) fn is_in_contact(&self, server: &Server) -> bool {
-        server.now.monotonic < self.last_contact + self.timeout(server)
+        server.now < self.last_contact + self.timeout(server)
     }
 
     /// Returns whether the follower is in contact, or a transfer may explain its silence. A large
     /// message can fill a router's queue, which then drops the heartbeats.
     fn may_be_reachable(&self, server: &Server) -> bool {
         let limit = self.last_contact + STALL_TIMEOUTS * self.timeout(server);
-        self.is_in_contact(server) || server.now.monotonic < self.transfer_until.min(limit)
+        self.is_in_contact(server) || server.now < self.transfer_until.min(limit)
     }
 
     /// Returns whether the follower has made no progress for a long time.
     pub(crate) fn is_stalled(&self, server: &Server) -> bool {
         let since = self.progress_at.max(self.transfer_until);
-        server.now.monotonic >= since + STALL_TIMEOUTS * self.timeout(server)
+        server.now >= since + STALL_TIMEOUTS * self.timeout(server)
     }
 
     /// Returns the last time at which the follower may have been receiving data.
-    pub(crate) fn receiving_at(&self) -> u64 {
+    pub(crate) fn receiving_at(&self) -> Instant {
         self.transfer_until.min(self.last_contact)
     }
 
-    pub(crate) fn confirmed_at(&self) -> u64 {
+    pub(crate) fn confirmed_at(&self) -> Instant {
         self.confirmed_at
     }
 
-    pub(crate) fn advanced_at(&self) -> Option<u64> {
+    pub(crate) fn advanced_at(&self) -> Option<Instant> {
         self.advanced_at
     }
 
-    pub(crate) fn progress_at(&self) -> u64 {
+    pub(crate) fn progress_at(&self) -> Instant {
         self.progress_at
     }
 
-    pub(crate) fn transfer_until(&self) -> u64 {
+    pub(crate) fn transfer_until(&self) -> Instant {
         self.transfer_until
     }
 }
@@ -195,7 +199,7 @@ impl LateEntries {
             self.has_raised = true;
             // Any follower may be the next leader, so all of them need the longest timeout.
             let estimates = peers.values().map(|peer| peer.link.estimator.estimate());
-            let longest = estimates.max().unwrap_or(0);
+            let longest = estimates.max().unwrap_or_default();
             for link in peers.values_mut().map(|peer| &mut peer.link) {
                 link.estimator
                     .raise_to_double(longest, server.config.timing);
@@ -207,28 +211,25 @@ impl LateEntries {
 
 /// Excludes a pause of this process from the round-trip times. A running leader has an input in
 /// every heartbeat interval, so a gap of an election timeout is not caused by the network.
-pub(crate) fn detect_pause(server: &Server, peers: &mut Peers, now: Now) {
-    if now.monotonic >= server.now.monotonic + server.config.timing.election_nanos() {
+pub(crate) fn detect_pause(server: &Server, peers: &mut Peers, now: Instant) {
+    if now >= server.now + server.config.timing.election {
         for peer in peers.values_mut() {
-            peer.link.estimator.skip_round_trip(now.monotonic);
+            peer.link.estimator.skip_round_trip(now);
         }
     }
 }
 
 /// Returns the estimate for the nearest quorum that may be reachable, or `None` if there is none.
-pub(crate) fn estimate_for_quorum(server: &Server, peers: &Peers) -> Option<u64> {
-    // A quorum selects the highest values, so negate the estimates.
-    let negated = reached_by_quorum(server, peers, u64::MAX, |peer| {
-        if peer.link.may_be_reachable(server) {
-            !peer.link.estimator.estimate()
-        } else {
-            0
-        }
+pub(crate) fn estimate_for_quorum(server: &Server, peers: &Peers) -> Option<Duration> {
+    // A quorum selects the highest values, so reverse the order. `None` is the lowest value.
+    let nearest = reached_by_quorum(server, peers, Some(Reverse(Duration::ZERO)), |peer| {
+        let estimate = Reverse(peer.link.estimator.estimate());
+        peer.link.may_be_reachable(server).then_some(estimate)
     });
-    (negated > 0).then_some(!negated)
+    nearest.map(|Reverse(estimate)| estimate)
 }
 
-/// Returns the nanoseconds that `bytes` take at the lowest supported bandwidth.
-fn transfer_time(bytes: usize) -> u64 {
-    bytes as u64 * (1_000_000_000 / BANDWIDTH_MIN)
+/// Returns the time that `bytes` take at the lowest supported bandwidth.
+fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_nanos(bytes as u64 * (1_000_000_000 / BANDWIDTH_MIN))
 }

@@ -14,13 +14,16 @@ pub(super) mod fingerprint;
 mod link;
 mod source;
 
+use core::time::Duration;
+
 pub(crate) use estimator::TIMEOUT_MAX;
 pub(crate) use link::{LateEntries, Link, STALL_TIMEOUTS, detect_pause, estimate_for_quorum};
 pub(crate) use source::TimingSource;
 
 use crate::figure2::server::Server;
 use crate::message::{RequestHeader, RequestVoteReply};
-use crate::{MemberId, Timing};
+use crate::time::nanos;
+use crate::{Instant, MemberId, Timing};
 use estimator::{Estimator, ROUND_TRIPS};
 
 /// The maximum number of times that the election timeout doubles. The limit lets replicas elect a
@@ -29,19 +32,19 @@ const DOUBLINGS_MAX: u32 = 2;
 /// The factor by which the configured election timeout is reduced after a reported crash.
 const CRASH_SPEEDUP: u64 = 10;
 /// The same factor for the delay of the first candidate, which is 2 ms by default.
-const DETECTION_SPEEDUP: u64 = 200;
+const DETECTION_SPEEDUP: u32 = 200;
 
-/// This replica's election timeout. All values are in nanoseconds.
+/// This replica's election timeout.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Timeouts {
     /// The delay to the leader or, on the leader, to a quorum.
     estimator: Estimator,
     /// See [`Input::PeerRoundTrip`](crate::Input::PeerRoundTrip).
-    peer_round_trip: Option<u64>,
+    peer_round_trip: Option<Duration>,
     /// The number of term changes since there was last a leader.
     leaderless_terms: u32,
     /// The last leader if it has crashed, and the time until which elections are retried quickly.
-    crash: Option<(MemberId, u64)>,
+    crash: Option<(MemberId, Instant)>,
 }
 
 impl Timeouts {
@@ -50,54 +53,55 @@ impl Timeouts {
     }
 
     pub(crate) fn record_leader(&mut self) {
-        (self.leaderless_terms, self.crash) = (0, None);
+        self.leaderless_terms = 0;
+        self.crash = None;
     }
 
     /// Records a request from the leader. `newest` is its header unless it was overtaken, and
     /// `elapsed` is the time since the previous request.
-    pub(crate) fn follow_leader(&mut self, newest: Option<RequestHeader>, elapsed: u64) {
+    pub(crate) fn follow_leader(&mut self, newest: Option<RequestHeader>, elapsed: Duration) {
         self.record_leader();
         if let Some(header) = newest {
-            let round_trip = self.peer_round_trip.unwrap_or(u64::MAX);
+            let round_trip = self.peer_round_trip.unwrap_or(Duration::MAX);
             self.estimator.adopt(header.timeout_estimate, elapsed);
             self.estimator.limit(round_trip, header.transfer_allowance);
         }
     }
 
     /// Adopts the estimate of a candidate, whose first heartbeat takes a round trip to arrive.
-    pub(crate) fn follow_candidate(&mut self, estimate: u64) {
-        self.estimator.adopt(estimate, 0);
+    pub(crate) fn follow_candidate(&mut self, estimate: Duration) {
+        self.estimator.adopt(estimate, Duration::ZERO);
     }
 
-    pub(crate) fn set_estimate(&mut self, estimate: u64) {
+    pub(crate) fn set_estimate(&mut self, estimate: Duration) {
         self.estimator = Estimator::new(estimate);
     }
 
-    pub(crate) fn set_peer_round_trip(&mut self, round_trip: u64) {
-        self.peer_round_trip = Some(round_trip);
+    pub(crate) fn set_peer_round_trip(&mut self, round_trip: Option<Duration>) {
+        self.peer_round_trip = round_trip;
     }
 
     /// Returns the timeout that the round trips require, which may be below the configured one.
-    pub(crate) fn estimate(&self) -> u64 {
+    pub(crate) fn estimate(&self) -> Duration {
         self.estimator.estimate()
     }
 
     /// Returns the effective election timeout, which is at least the configured one.
-    pub(crate) fn effective(&self, timing: Timing) -> u64 {
+    pub(crate) fn effective(&self, timing: Timing) -> Duration {
         self.with_backoff(self.estimator.timeout(timing))
     }
 
     /// Returns the timeout for the election timer, which is shorter after a crash.
-    pub(crate) fn next_election(&self, timing: Timing, now: u64) -> u64 {
+    pub(crate) fn next_election(&self, timing: Timing, now: Instant) -> Duration {
         if self.crashed_leader(now).is_none() {
             return self.effective(timing);
         }
-        let minimum = timing.election_nanos().div_ceil(CRASH_SPEEDUP);
+        let minimum = Duration::from_nanos(nanos(timing.election).div_ceil(CRASH_SPEEDUP));
         self.with_backoff(self.estimate().max(minimum))
     }
 
     /// Returns the last leader if its crash was reported recently.
-    pub(crate) fn crashed_leader(&self, now: u64) -> Option<MemberId> {
+    pub(crate) fn crashed_leader(&self, now: Instant) -> Option<MemberId> {
         let (leader, until) = self.crash?;
         (now < until).then_some(leader)
     }
@@ -105,9 +109,11 @@ impl Timeouts {
     /// If several terms pass without a leader, elections are probably taking longer than the
     /// timeout, and candidates are interrupting each other. The timeout then doubles with each
     /// term.
-    fn with_backoff(&self, timeout: u64) -> u64 {
+    fn with_backoff(&self, timeout: Duration) -> Duration {
         let doublings = self.leaderless_terms.saturating_sub(1).min(DOUBLINGS_MAX);
-        (timeout << doublings).min(TIMEOUT_MAX).max(timeout)
+        (timeout * 2u32.pow(doublings))
+            .min(TIMEOUT_MAX)
+            .max(timeout)
     }
 }
 
@@ -115,14 +121,14 @@ impl Timeouts {
 pub(crate) fn measure_vote(server: &mut Server, reply: &RequestVoteReply) {
     if server.leader.is_none() {
         let estimator = &mut server.timeouts.estimator;
-        estimator.raise(server.now.monotonic, reply.sent_at, server.config.timing);
+        estimator.raise(server.now, reply.sent_at, server.config.timing);
     }
 }
 
 /// Schedules an election after the crash of `leader`, at `start` or later. The voters take turns by
 /// ID, one round trip apart, to avoid a split vote. The first one waits briefly for the others to
 /// detect the crash.
-pub(crate) fn schedule_early_election(server: &mut Server, leader: MemberId, start: u64) {
+pub(crate) fn schedule_early_election(server: &mut Server, leader: MemberId, start: Instant) {
     server.timeouts.crash = Some((leader, start + server.election_timeout()));
     let members = server.membership();
     let timing = server.config.timing;
@@ -130,8 +136,8 @@ pub(crate) fn schedule_early_election(server: &mut Server, leader: MemberId, sta
     let is_earlier = |id: &MemberId| {
         *id != leader && members.may_lead(*id) && (*id < server.config.id || !is_eligible)
     };
-    let rank = members.voting_ids().filter(is_earlier).count() as u64;
+    let rank = members.voting_ids().filter(is_earlier).count() as u32;
     let turn = server.timeouts.next_election(timing, start) / ROUND_TRIPS;
-    let detection = timing.election_nanos() / DETECTION_SPEEDUP;
+    let detection = timing.election / DETECTION_SPEEDUP;
     server.election_timer.start(start + detection + rank * turn);
 }

@@ -2,8 +2,8 @@
 
 use core::mem;
 
-use crate::Timing;
 use crate::figure2::server::Server;
+use crate::{Instant, Timing};
 
 /// Selects the cluster-wide timeouts from the membership, or this replica's own if it has none.
 #[derive(Clone, Debug, Hash)]
@@ -11,7 +11,7 @@ pub(crate) struct TimingSource {
     own: Timing,
     cluster: Option<Timing>,
     /// The end of the grace period that follows a change, in which the leader does not step down.
-    pub(super) grace_until: u64,
+    pub(super) grace_until: Instant,
 }
 
 impl TimingSource {
@@ -19,7 +19,7 @@ impl TimingSource {
         Self {
             own,
             cluster: None,
-            grace_until: 0,
+            grace_until: Instant::ZERO,
         }
     }
 
@@ -39,7 +39,7 @@ impl TimingSource {
         }
     }
 
-    pub(crate) fn is_in_grace_period(&self, now: u64) -> bool {
+    pub(crate) fn is_in_grace_period(&self, now: Instant) -> bool {
         now < self.grace_until
     }
 
@@ -48,11 +48,11 @@ impl TimingSource {
     /// If the election timeout is shortened, the leader needs a grace period, because the followers
     /// have so far replied only at the old heartbeat interval.
     fn apply(&mut self, server: &mut Server, timing: Timing) {
-        let by_old_timing = server.last_contact + server.config.timing.election_nanos();
-        let by_new_timing = server.now.monotonic + timing.election_nanos();
+        let by_old_timing = server.last_contact + server.config.timing.election;
+        let by_new_timing = server.now + timing.election;
         self.grace_until = by_old_timing.min(by_new_timing);
         server.config.timing = timing;
-        if server.election_timer.0.is_some() {
+        if server.election_timer.deadline.is_some() {
             server.reset_election_timer();
         }
         server.schedule_heartbeat();

@@ -107,7 +107,7 @@ impl Leader {
         next: &Membership,
     ) {
         let last = server.log.last().index;
-        let now = server.now.monotonic;
+        let now = server.now;
         let mut payload = next.to_bytes();
         if last == 0 {
             // The initial state is part of the first entry, so no log can have commands without it.

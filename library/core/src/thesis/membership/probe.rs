@@ -11,6 +11,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
+use core::time::Duration;
 
 use bytes::Bytes;
 
@@ -18,7 +19,7 @@ use crate::extensions::witness;
 use crate::figure2::leader::{Leader, member_value};
 use crate::figure2::server::Server;
 use crate::thesis::catch_up::has_caught_up;
-use crate::{ChangeError, EntryKind, MemberId, Membership, Proposal};
+use crate::{ChangeError, EntryKind, Instant, MemberId, Membership, Proposal};
 
 /// The probes of requested changes, by their new voters.
 #[derive(Clone, Debug, Default, Hash)]
@@ -32,7 +33,7 @@ pub(crate) struct Probes(pub(in crate::thesis) BTreeMap<Vec<MemberId>, Probe>);
 pub(in crate::thesis) struct Probe {
     index: u64,
     /// When the probe was appended, or when a voter that it waits for last made progress.
-    pub(in crate::thesis) progress_at: u64,
+    pub(in crate::thesis) progress_at: Instant,
 }
 
 impl Leader {
@@ -42,17 +43,17 @@ impl Leader {
         server: &mut Server,
         next: &Membership,
     ) -> Result<(), ChangeError> {
-        let now = server.now.monotonic;
+        let now = server.now;
         let responsive = self
             .peers
             .values()
             .filter(|peer| peer.link.is_in_contact(server));
-        let election = responsive
+        let timeout = responsive
             .map(|peer| peer.link.timeout(server))
-            .fold(server.election_timeout(), u64::max);
+            .fold(server.election_timeout(), Duration::max);
         self.probes
             .0
-            .retain(|_, probe| now < probe.progress_at + 2 * election);
+            .retain(|_, probe| now < probe.progress_at + 2 * timeout);
         let voters = Vec::from_iter(next.voting_ids());
         // A new voter must have replicated the entry that added it to the cluster. Without that
         // entry, the voter would never start an election, even if no other replica were eligible to
@@ -72,8 +73,8 @@ impl Leader {
         let lagging = peers.filter(|peer| peer.match_index < probe.index);
         probe.progress_at = lagging
             .map(|peer| peer.link.progress_at().max(peer.link.receiving_at()))
-            .fold(probe.progress_at, u64::max);
-        if now >= probe.progress_at + election {
+            .fold(probe.progress_at, Instant::max);
+        if now >= probe.progress_at + timeout {
             return Err(error);
         }
         self.probes.0.insert(voters, probe);
@@ -113,7 +114,7 @@ impl Leader {
         self.append(server, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
         Probe {
             index: server.log.last().index,
-            progress_at: server.now.monotonic,
+            progress_at: server.now,
         }
     }
 

@@ -1,7 +1,11 @@
 //! How a replica distinguishes the data directories of one replica id.
 
+use std::time::Duration;
+
 use littleraft_core::message::{Body, RequestVote, VoteKind};
-use littleraft_core::{Change, Input, LogId, MemberId, Rejection, Replacement, ReplicaId, Role};
+use littleraft_core::{
+    Change, Input, Instant, LogId, MemberId, Rejection, Replacement, ReplicaId, Role,
+};
 
 use super::replica::{MS, Replica, from, members, members_of, pre_vote, replaced};
 
@@ -17,8 +21,8 @@ fn two_directories_do_not_share_a_vote() {
             rpc_id: 1,
             kind: VoteKind::Vote,
             last_log: LogId::new(100, 1),
-            sent_at: 0,
-            timeout_estimate: 0,
+            sent_at: Instant::ZERO,
+            timeout_estimate: Duration::ZERO,
         };
         let mut message = from(3, Body::RequestVote(request));
         message.from.directory_id = directory_id;

@@ -1,9 +1,11 @@
 //! How replicas act on evidence that entries were lost.
 
+use std::time::Duration;
+
 use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, RequestHeader,
 };
-use littleraft_core::{Input, LogId, RaftEvent};
+use littleraft_core::{Input, Instant, LogId, RaftEvent};
 
 use super::replica::{Replica, empty_append, from, members};
 use crate::peer::member_id;
@@ -90,12 +92,12 @@ fn only_a_rejection_after_the_match_lowers_the_match_index() {
         let reply = AppendEntriesReply {
             request: RequestHeader {
                 rpc_id: 1_000,
-                sent_at: sent,
+                sent_at: Instant::from_nanos(sent),
                 read_round: 0,
-                timeout_estimate: 0,
-                transfer_allowance: 0,
+                timeout_estimate: Duration::ZERO,
+                transfer_allowance: Duration::ZERO,
             },
-            promise: 0,
+            promise: Duration::ZERO,
             is_eligible_to_lead: true,
             is_slow: false,
             outcome: AppendOutcome::Rejected {

@@ -1,13 +1,15 @@
 //! Replica 1 with a manual clock, and the messages and memberships that the tests send to it.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, RequestHeader, RequestVote,
     RequestVoteReply, VoteKind,
 };
 use littleraft_core::{
-    Codec, Config, Entry, EntryKind, HardState, Input, LogId, Membership, Message, Now, Proposal,
-    Raft, RaftEvent, ReplicaId, Restored, SnapshotMeta, State,
+    Codec, Config, Entry, EntryKind, HardState, Input, Instant, LogId, Membership, Message, Now,
+    Proposal, Raft, RaftEvent, ReplicaId, Restored, SnapshotMeta, State,
 };
 
 use crate::peer::{config, message, voters};
@@ -43,8 +45,8 @@ pub fn pre_vote(id: u64) -> Message {
         rpc_id: 1,
         kind: VoteKind::PreVote,
         last_log: LogId::new(100, 1),
-        sent_at: 0,
-        timeout_estimate: 0,
+        sent_at: Instant::ZERO,
+        timeout_estimate: Duration::ZERO,
     };
     from(id, Body::RequestVote(request))
 }
@@ -199,7 +201,7 @@ impl Replica {
                     rpc_id: number,
                     kind,
                     vote_granted: true,
-                    sent_at: 0,
+                    sent_at: Instant::ZERO,
                 };
                 let mut reply = from(message.to.replica.0, Body::RequestVoteReply(reply));
                 reply.term = message.term;
@@ -219,10 +221,10 @@ impl Replica {
     pub fn acknowledge(&mut self, id: u64, sent: u64, promise: u64) {
         let reply = AppendEntriesReply {
             request: RequestHeader {
-                sent_at: sent,
+                sent_at: Instant::from_nanos(sent),
                 ..RequestHeader::default()
             },
-            promise,
+            promise: Duration::from_nanos(promise),
             is_eligible_to_lead: true,
             is_slow: false,
             outcome: AppendOutcome::Matched(self.raft.last().index),

@@ -119,7 +119,7 @@ impl Health {
         let round_trip = self.links.quorum_round_trip(raft, raft.leader(), recent);
         // An ineligible replica has no limit, because it would only return the leadership.
         let limit = raft.is_eligible_to_lead().then_some(round_trip);
-        raft.step(now, Input::PeerRoundTrip(limit.unwrap_or(u64::MAX)));
+        raft.step(now, Input::PeerRoundTrip(limit.map(Duration::from_nanos)));
     }
 
     /// Returns a statistic of this replica's latency. The apply lag counts only beyond an election
