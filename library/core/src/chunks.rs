@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
 
-use crate::Entry;
+use crate::{Entry, Index};
 
 /// A sequence of consecutive entries in memory: the tail of a replica's log.
 ///
@@ -25,14 +25,14 @@ pub(crate) struct Chunks {
 struct Chunk {
     entries: Arc<[Entry]>,
     /// The index of the first entry.
-    begin: u64,
+    begin: Index,
     bytes: usize,
 }
 
 /// The hash depends only on the entries, not on the chunk boundaries.
 impl Hash for Chunks {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.from(0).for_each(|entry| entry.hash(state));
+        self.from(Index::ZERO).for_each(|entry| entry.hash(state));
     }
 }
 
@@ -54,8 +54,8 @@ impl Chunks {
     }
 
     /// Returns the index of the first entry.
-    pub(crate) fn begin(&self) -> Option<u64> {
-        let open = || self.open.first().map(|entry| entry.position.index);
+    pub(crate) fn begin(&self) -> Option<Index> {
+        let open = || self.open.first().map(|entry| entry.index());
         self.chunks.front().map(|chunk| chunk.begin).or_else(open)
     }
 
@@ -66,10 +66,10 @@ impl Chunks {
     }
 
     /// Removes the entry at `index` and all later entries.
-    pub(crate) fn truncate(&mut self, index: u64) {
+    pub(crate) fn truncate(&mut self, index: Index) {
         self.close();
         while let Some(chunk) = self.chunks.back().filter(|chunk| chunk.end() >= index) {
-            let count = index.saturating_sub(chunk.begin) as usize;
+            let count = (index.max(chunk.begin) - chunk.begin) as usize;
             let retained = chunk.entries[..count].into();
             self.bytes -= chunk.bytes;
             self.chunks.pop_back();
@@ -79,7 +79,7 @@ impl Chunks {
 
     /// Evicts the oldest chunks until the total size is at most `max_bytes`. Chunks with entries
     /// after `last` are never evicted.
-    pub(crate) fn shrink(&mut self, max_bytes: usize, last: u64) {
+    pub(crate) fn shrink(&mut self, max_bytes: usize, last: Index) {
         while self.bytes > max_bytes {
             let Some(chunk) = self.chunks.front().filter(|chunk| chunk.end() <= last) else {
                 return;
@@ -90,17 +90,17 @@ impl Chunks {
     }
 
     /// Returns an iterator over the entries with an index of at least `first`.
-    pub(crate) fn from(&self, first: u64) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn from(&self, first: Index) -> impl Iterator<Item = &Entry> {
         let chunks = self.chunks.range(self.find(first)..);
         let entries = chunks
             .flat_map(|chunk| chunk.entries.iter())
             .chain(&self.open);
-        entries.skip_while(move |entry| entry.position.index < first)
+        entries.skip_while(move |entry| entry.index() < first)
     }
 
     /// Returns the entries from `first` to `last`, up to `max_bytes` bytes. The first entry is
     /// returned even if it exceeds the limit.
-    pub(crate) fn get(&mut self, first: u64, last: u64, max_bytes: usize) -> Arc<[Entry]> {
+    pub(crate) fn get(&mut self, first: Index, last: Index, max_bytes: usize) -> Arc<[Entry]> {
         self.close();
         if let Some(chunk) = self.chunks.get(self.find(first))
             && (chunk.begin, chunk.end()) == (first, last)
@@ -111,14 +111,19 @@ impl Chunks {
         let mut bytes = 0;
         let fits = |entry: &&Entry| {
             bytes += entry.bytes();
-            entry.position.index <= last && (bytes <= max_bytes || entry.position.index == first)
+            entry.index() <= last && (bytes <= max_bytes || entry.index() == first)
         };
         self.from(first).take_while(fits).cloned().collect()
     }
 
     /// Returns the same entries as [`get`](Self::get), in one or more slices. Chunks that are
     /// returned in full are shared, and only the remaining entries are copied.
-    pub(crate) fn share(&mut self, first: u64, last: u64, max_bytes: usize) -> Vec<Arc<[Entry]>> {
+    pub(crate) fn share(
+        &mut self,
+        first: Index,
+        last: Index,
+        max_bytes: usize,
+    ) -> Vec<Arc<[Entry]>> {
         self.close();
         let mut next = first;
         let mut bytes_left = max_bytes;
@@ -141,7 +146,7 @@ impl Chunks {
 
     /// Returns the offset of the chunk that contains `index`, or the number of chunks if there is
     /// none.
-    fn find(&self, index: u64) -> usize {
+    fn find(&self, index: Index) -> usize {
         self.chunks.partition_point(|chunk| chunk.end() < index)
     }
 
@@ -156,13 +161,13 @@ impl Chunks {
 impl Chunk {
     fn of(entries: Arc<[Entry]>) -> Self {
         Self {
-            begin: entries[0].position.index,
+            begin: entries[0].index(),
             bytes: entries.iter().map(Entry::bytes).sum(),
             entries,
         }
     }
 
-    fn end(&self) -> u64 {
+    fn end(&self) -> Index {
         self.begin + self.entries.len() as u64 - 1
     }
 }

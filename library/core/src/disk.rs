@@ -3,17 +3,17 @@
 use alloc::boxed::Box;
 use core::time::Duration;
 
-use crate::{Instant, SnapshotMeta};
+use crate::{Instant, SnapshotMeta, WriteId};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Disk {
     /// The id of the most recent write.
-    last_write: u64,
+    last_write: WriteId,
     /// All writes up to this id are durable.
-    synced: u64,
+    synced: WriteId,
     /// The id of the write that persists the current term, vote and installed snapshot. This
     /// write may not have begun yet.
-    hard_state_write: u64,
+    hard_state_write: WriteId,
     /// New snapshot metadata to include in the next write.
     base: Option<Box<SnapshotMeta>>,
     /// The time at which the disk last became busy or completed a write, or `None` if it is idle.
@@ -36,14 +36,14 @@ impl Disk {
     }
 
     /// Returns the id of a new write, and the snapshot metadata that it must include.
-    pub(crate) fn begin_write(&mut self, now: Instant) -> (u64, Option<Box<SnapshotMeta>>) {
-        self.last_write += 1;
+    pub(crate) fn begin_write(&mut self, now: Instant) -> (WriteId, Option<Box<SnapshotMeta>>) {
+        self.last_write = self.last_write + 1;
         self.busy_since.get_or_insert(now);
         (self.last_write, self.base.take())
     }
 
     /// Records that all writes up to `write` are durable.
-    pub(crate) fn synced(&mut self, write: u64, now: Instant) {
+    pub(crate) fn synced(&mut self, write: WriteId, now: Instant) {
         let last = self.last_write;
         assert!(
             write <= last,
@@ -54,7 +54,7 @@ impl Disk {
     }
 
     /// Returns the write that makes the hard state durable, unless it has completed.
-    pub(crate) fn pending_hard_state(&self) -> Option<u64> {
+    pub(crate) fn pending_hard_state(&self) -> Option<WriteId> {
         (self.synced < self.hard_state_write).then_some(self.hard_state_write)
     }
 

@@ -131,6 +131,11 @@ impl Proposal {
         Self::new(EntryKind::Command, checksum, payload)
     }
 
+    /// Creates a proposal for an empty entry.
+    pub(crate) fn noop() -> Self {
+        Self::new(EntryKind::Noop, 0, Bytes::new())
+    }
+
     /// Creates a proposal for membership changes, which are applied atomically.
     pub fn changes(changes: &Vec<Change>) -> Self {
         Self::new(EntryKind::Membership, 0, changes.to_bytes())

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use crate::figure2::server::ServerState;
 use crate::message::{Body, Message, VoteKind};
-use crate::{Config, LogId, MemberId, Membership, Raft, Role, SnapshotMeta, State};
+use crate::{Config, Index, LogId, MemberId, Membership, Raft, Role, SnapshotMeta, State};
 
 /// A follower that is in contact with its leader.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +72,7 @@ impl Raft {
 
     /// Returns the current term.
     pub fn term(&self) -> u64 {
-        self.server.current_term
+        self.server.current_term.0
     }
 
     /// Returns the leader of the current term, if it is known.
@@ -149,11 +149,15 @@ impl Raft {
         in_contact.map(|(&id, peer)| Follower {
             id,
             process: peer.acknowledged.process(),
-            match_index: peer.match_index,
+            match_index: peer.match_index.0,
             progress_at: peer.link.progress_at().as_nanos(),
-            needs_snapshot: peer.pipeline.needs_snapshot(&self.server),
+            needs_snapshot: peer
+                .pipeline
+                .needs_snapshot(&self.server)
+                .map(|index| index.0),
             snapshot_bytes: peer.pipeline.snapshot_bytes(),
-            is_stalled: peer.match_index < self.last().index && peer.link.is_stalled(&self.server),
+            is_stalled: peer.match_index < self.server.log.last_index()
+                && peer.link.is_stalled(&self.server),
             transfer_until: peer.link.transfer_until().as_nanos(),
             election_timeout: peer.link.timeout(&self.server),
         })
@@ -161,17 +165,17 @@ impl Raft {
 
     /// Returns the commit index.
     pub fn commit_index(&self) -> u64 {
-        self.server.commit_index
+        self.server.commit_index.0
     }
 
     /// Returns the index of the last entry applied to the state machine.
     pub fn last_applied(&self) -> u64 {
-        self.server.last_applied
+        self.server.last_applied.0
     }
 
     /// Returns the index of the last entry that is durable on this replica.
     pub fn durable_index(&self) -> u64 {
-        self.server.log.durable_index()
+        self.server.log.durable_index().0
     }
 
     /// Returns the position of the last log entry.
@@ -186,7 +190,7 @@ impl Raft {
 
     /// Returns the term of the entry at `index`, if the log contains it.
     pub fn term_at(&self, index: u64) -> Option<u64> {
-        self.server.log.term_at(index)
+        self.server.log.term_at(Index(index)).map(|term| term.0)
     }
 
     /// Checks the invariants that must hold between inputs.
@@ -196,8 +200,8 @@ impl Raft {
     /// Panics if an invariant is violated.
     pub fn check_invariants(&self) {
         let server = &self.server;
-        let base = server.log.base().index;
-        let last = server.log.last().index;
+        let base = server.log.base_index();
+        let last = server.log.last_index();
         let committed = server.commit_index;
         let durable = server.log.durable_index();
         let applied = server.last_applied;

@@ -16,7 +16,10 @@ use bytes::Bytes;
 use minicbor::{Decode, Encode};
 
 use crate::join::{JoinReply, JoinRequest};
-use crate::{Entry, Instant, LogId, MemberId, Proposal, Rejection, ReplicaId, SnapshotMeta, codec};
+use crate::{
+    Entry, Index, Instant, LogId, MemberId, Proposal, ReadRound, Rejection, ReplicaId, RpcId,
+    SnapshotMeta, codec,
+};
 
 /// A message from one replica to another.
 ///
@@ -96,16 +99,16 @@ pub enum Body {
     ForwardRejected(#[n(0)] u64, #[n(1)] Rejection),
     /// A follower's request for a read index for one round of its reads (thesis §6.4).
     #[n(10)]
-    ReadIndex(#[n(0)] u64),
+    ReadIndex(#[n(0)] ReadRound),
     /// The reply to [`Body::ReadIndex`].
     #[n(11)]
     ReadIndexReply {
         /// The round in the request.
         #[n(0)]
-        round: u64,
+        round: ReadRound,
         /// The index that the state machine must apply before serving the read.
         #[n(1)]
-        index: u64,
+        index: Index,
     },
     /// A follower's query to the leader's state machine. The number is unique per follower.
     #[n(12)]
@@ -198,7 +201,7 @@ impl Ping {
 pub struct RequestVote {
     /// Identifies the request. All voters receive the same id.
     #[n(0)]
-    pub rpc_id: u64,
+    pub rpc_id: RpcId,
     /// The time at which the request was made, on the candidate's monotonic clock.
     #[n(1)]
     pub sent_at: Instant,
@@ -235,7 +238,7 @@ pub enum VoteKind {
 pub struct RequestVoteReply {
     /// The id of the request.
     #[n(0)]
-    pub rpc_id: u64,
+    pub rpc_id: RpcId,
     /// The time at which the request was made.
     #[n(1)]
     pub sent_at: Instant,
@@ -253,13 +256,13 @@ pub struct RequestVoteReply {
 pub struct RequestHeader {
     /// The id of the request, which increases with each request from the sender.
     #[n(0)]
-    pub rpc_id: u64,
+    pub rpc_id: RpcId,
     /// The time at which the request was sent, on the leader's monotonic clock.
     #[n(1)]
     pub sent_at: Instant,
     /// The latest round of read confirmation at the time of the request.
     #[n(2)]
-    pub read_round: u64,
+    pub read_round: ReadRound,
     /// The election timeout that the round trips to the recipient require.
     #[cbor(n(3), with = "codec::nanos")]
     pub timeout_estimate: Duration,
@@ -280,11 +283,11 @@ pub struct AppendEntries {
     pub prev_log: LogId,
     /// The leader's commit index (`leaderCommit`).
     #[n(2)]
-    pub leader_commit: u64,
+    pub leader_commit: Index,
     /// The index up to which a witness can discard its entries, because they are stored on full
     /// replicas. Zero if the recipient is not a witness.
     #[n(3)]
-    pub compact_to: u64,
+    pub compact_to: Index,
     /// Consecutive entries. If empty, `prev_log` is the last entry sent so far.
     #[cbor(n(4), with = "codec::shared_list")]
     pub entries: Arc<[Entry]>,
@@ -295,7 +298,7 @@ pub struct AppendEntries {
     /// The highest index that the follower has acknowledged among the entries of this term. The
     /// leader retains this value when the follower restarts.
     #[n(6)]
-    pub acknowledged: Option<u64>,
+    pub acknowledged: Option<Index>,
 }
 
 /// A heartbeat from the leader. It involves no log consistency check, so it can overtake entries
@@ -307,7 +310,7 @@ pub struct Heartbeat {
     pub header: RequestHeader,
     /// The leader's commit index (`leaderCommit`).
     #[n(1)]
-    pub leader_commit: u64,
+    pub leader_commit: Index,
 }
 
 /// The reply to [`AppendEntries`] and [`Heartbeat`].
@@ -337,13 +340,13 @@ pub struct AppendEntriesReply {
 pub enum AppendOutcome {
     /// The follower's log matches the leader's and is durable up to this index.
     #[n(0)]
-    Matched(#[n(0)] u64),
+    Matched(#[n(0)] Index),
     /// The consistency check failed: the follower's log does not contain `prev_log`.
     #[n(1)]
     Rejected {
         /// The index of the missing `prev_log`.
         #[n(0)]
-        prev_log_index: u64,
+        prev_log_index: Index,
         /// The follower's last entry whose index and term are both no higher than those of
         /// `prev_log`. The two logs cannot match beyond this entry.
         #[n(1)]

@@ -15,8 +15,8 @@ use crate::thesis::catch_up;
 use crate::thesis::reads::Reader;
 use crate::thesis::{queries, snapshot};
 use crate::{
-    Config, ConfigError, IgnoreReason, Input, Instant, MemberId, Message, Now, Outputs, RaftEvent,
-    ReplicaId, Restored, State, TransferReason,
+    Config, ConfigError, IgnoreReason, Index, Input, Instant, MemberId, Message, Now, Outputs,
+    ProposalNumber, RaftEvent, ReplicaId, Restored, State, TransferReason, WriteId,
 };
 
 /// A single replica of a Raft cluster.
@@ -100,14 +100,14 @@ impl Raft {
             // Figure 2.
             Input::Wake => self.wake(),
             Input::Message(message) => self.handle_message(*message),
-            Input::Propose { number, proposal } => self.propose(number, proposal),
-            Input::Synced(write) => self.handle_synced(write),
-            Input::Applied(index) => server.handle_applied(index),
+            Input::Propose { number, proposal } => self.propose(ProposalNumber(number), proposal),
+            Input::Synced(write) => self.handle_synced(WriteId(write)),
+            Input::Applied(index) => server.handle_applied(Index(index)),
             // Thesis.
             Input::Read(ticket) => self.read(ticket),
             Input::Query(number, query) => self.query_leader(number, query),
             Input::QueryResponse(query, response) => self.respond_to_query(&query, response),
-            Input::Compact(index) => snapshot::compact(server, index),
+            Input::Compact(index) => snapshot::compact(server, Index(index)),
             Input::SnapshotStored(base) => self.handle_snapshot_stored(base),
             Input::Fetched(to, entries) => {
                 self.if_leader(|leader, server| leader.handle_fetched(server, to, entries.into()));
@@ -214,6 +214,7 @@ impl Raft {
     /// Checks the recipient and the term of a message, and passes it to its handler.
     fn handle_message(&mut self, message: Message) {
         let from = message.from;
+        let term = message.term();
         if self.lost_data.has_diverged() {
             return;
         }
@@ -232,7 +233,7 @@ impl Raft {
         match (&mut self.state, message.body) {
             // All servers.
             (_, Body::RequestVote(request)) if request.kind == VoteKind::PreVote => {
-                self.handle_pre_vote(from, message.term, request);
+                self.handle_pre_vote(from, term, request);
             }
             (_, Body::RequestVote(request)) => self.handle_request_vote(from, request),
             (
@@ -267,7 +268,9 @@ impl Raft {
             (_, Body::RequestVoteReply(reply)) => self.handle_request_vote_reply(from, reply),
             (_, Body::InstallSnapshot(chunk)) => self.handle_install_snapshot(from, chunk),
             (_, Body::BeginLogAfter(base)) => self.handle_begin_log_after(from, *base),
-            (_, Body::ForwardRejected(number, reason)) => server.reject_proposal(number, reason),
+            (_, Body::ForwardRejected(number, reason)) => {
+                server.reject_proposal(ProposalNumber(number), reason)
+            }
             (_, Body::ReadIndexReply { round, index }) => self.handle_read_reply(round, index),
             (_, Body::QueryReply(number, response)) => queries::complete(server, number, response),
             (_, Body::TimeoutNow) => self.handle_timeout_now(from),

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use minicbor::{Decode, Encode};
 
 use crate::types::PLAUSIBLE_MAX;
-use crate::{LogId, Member, Membership};
+use crate::{Index, LogId, Member, Membership};
 
 /// Snapshot metadata. The snapshot covers all entries up to `position`, and the log starts after
 /// it.
@@ -53,8 +53,8 @@ impl SnapshotMeta {
 
     /// Returns the position at `index`, or `None` if the snapshot does not include it or its term
     /// is no longer recorded.
-    pub(crate) fn position_at(&self, index: u64) -> Option<LogId> {
-        let first_of_term = self.terms.iter().rfind(|first| first.index <= index)?;
-        (index <= self.position.index).then_some(LogId::new(index, first_of_term.term))
+    pub(crate) fn position_at(&self, index: Index) -> Option<LogId> {
+        let first_of_term = self.terms.iter().rfind(|first| first.index() <= index)?;
+        (index <= self.position.index()).then_some(LogId::from_parts(index, first_of_term.term()))
     }
 }

@@ -12,8 +12,9 @@ use littleraft_core::message::{
     SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
-    Change, Codec, Entry, EntryKind, HardState, Identity, Instant, LogId, Member, MemberId,
-    Membership, Message, Proposal, Rejection, Replacement, ReplicaId, Role, SnapshotMeta, Timing,
+    Change, Codec, Entry, EntryKind, HardState, Identity, Index, Instant, LogId, Member, MemberId,
+    Membership, Message, Proposal, ReadRound, Rejection, Replacement, ReplicaId, Role, RpcId,
+    SnapshotMeta, Timing,
 };
 
 const LIST_MAX: usize = 4;
@@ -260,9 +261,9 @@ fn rejection(u: &mut Unstructured<'_>) -> Result<Rejection> {
 
 fn header(u: &mut Unstructured<'_>) -> Result<RequestHeader> {
     Ok(RequestHeader {
-        rpc_id: number(u)?,
+        rpc_id: RpcId(number(u)?),
         sent_at: Instant::from_nanos(number(u)?),
-        read_round: number(u)?,
+        read_round: ReadRound(number(u)?),
         timeout_estimate: Duration::from_nanos(number(u)?),
         transfer_allowance: Duration::from_nanos(number(u)?),
     })
@@ -277,10 +278,10 @@ fn append(u: &mut Unstructured<'_>) -> Result<AppendEntries> {
     Ok(AppendEntries {
         header: header(u)?,
         prev_log: prev,
-        leader_commit: number(u)?,
-        compact_to: number(u)?,
+        leader_commit: Index(number(u)?),
+        compact_to: Index(number(u)?),
         time: number(u)?,
-        acknowledged: optional(u, number)?,
+        acknowledged: optional(u, number)?.map(Index),
         entries: entries(u, prev)?.into(),
     })
 }
@@ -288,9 +289,9 @@ fn append(u: &mut Unstructured<'_>) -> Result<AppendEntries> {
 fn append_outcome(u: &mut Unstructured<'_>) -> Result<AppendOutcome> {
     Ok(match u.int_in_range(0..=4)? {
         0 => AppendOutcome::Heartbeat,
-        1 | 2 => AppendOutcome::Matched(number(u)?),
+        1 | 2 => AppendOutcome::Matched(Index(number(u)?)),
         _ => AppendOutcome::Rejected {
-            prev_log_index: number(u)?,
+            prev_log_index: Index(number(u)?),
             hint: position(u)?,
         },
     })
@@ -386,14 +387,14 @@ fn join_reply(u: &mut Unstructured<'_>) -> Result<JoinReply> {
 pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
     Ok(match u.int_in_range(0..=21)? {
         0 => Body::RequestVote(RequestVote {
-            rpc_id: number(u)?,
+            rpc_id: RpcId(number(u)?),
             kind: vote_kind(u)?,
             last_log: position(u)?,
             sent_at: Instant::from_nanos(number(u)?),
             timeout_estimate: Duration::from_nanos(number(u)?),
         }),
         1 => Body::RequestVoteReply(RequestVoteReply {
-            rpc_id: number(u)?,
+            rpc_id: RpcId(number(u)?),
             kind: vote_kind(u)?,
             vote_granted: u.arbitrary()?,
             sent_at: Instant::from_nanos(number(u)?),
@@ -416,15 +417,15 @@ pub fn body(u: &mut Unstructured<'_>) -> Result<Body> {
             proposal: proposal(u)?,
         }),
         7 => Body::ForwardRejected(number(u)?, rejection(u)?),
-        8 => Body::ReadIndex(number(u)?),
+        8 => Body::ReadIndex(ReadRound(number(u)?)),
         9 => Body::ReadIndexReply {
-            round: number(u)?,
-            index: number(u)?,
+            round: ReadRound(number(u)?),
+            index: Index(number(u)?),
         },
         10 => Body::TimeoutNow,
         11 => Body::Heartbeat(Heartbeat {
             header: header(u)?,
-            leader_commit: number(u)?,
+            leader_commit: Index(number(u)?),
         }),
         12 => Body::Removed {
             committed: position(u)?,

@@ -224,7 +224,7 @@ impl World {
             Body::AppendEntriesReply(reply) => match reply.outcome {
                 AppendOutcome::Matched(index) => {
                     // The leader of a later term may have overwritten the entries in the same sync.
-                    (disk.hard_state.current_term, disk.last().index) >= (message.term, index)
+                    (disk.hard_state.current_term, disk.last().index) >= (message.term, index.0)
                 }
                 AppendOutcome::Heartbeat => disk.hard_state.current_term >= message.term,
                 AppendOutcome::Rejected { .. } => true,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use littleraft_core::message::Body;
 use littleraft_core::{
-    Change, Entry, EntryKind, LogId, Member, MemberId, Message, ReplicaId, Role, Timing,
+    Change, Entry, EntryKind, Index, LogId, Member, MemberId, Message, ReplicaId, Role, Timing,
 };
 
 /// The words of a command, and its `name=value` options.
@@ -155,10 +155,11 @@ pub fn altered(mut message: Message, words: &Words<'_>) -> Message {
     set(&mut message.to.replica.0, "to");
     set(&mut message.process, "process");
     if let Body::AppendEntries(append) = &mut message.body {
-        append.acknowledged = words.number("acknowledged").or(append.acknowledged);
+        let acknowledged = words.number("acknowledged").map(Index);
+        append.acknowledged = acknowledged.or(append.acknowledged);
     }
     if let Body::AppendEntriesReply(reply) = &mut message.body {
-        reply.request.rpc_id = words.number("answers").unwrap_or(reply.request.rpc_id);
+        set(&mut reply.request.rpc_id.0, "answers");
     }
     set(&mut message.term, "term");
     set(&mut message.from.directory_id, "directory_id");

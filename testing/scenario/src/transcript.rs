@@ -2,8 +2,8 @@
 
 use littleraft_core::message::{AppendOutcome, Body, VoteKind};
 use littleraft_core::{
-    Campaign, Entry, EntryKind, LogId, MemberId, Membership, Message, RaftEvent, Rejection, Role,
-    State, StepDown, VoteRejection, Write,
+    Campaign, Entry, EntryKind, Index, LogId, MemberId, Membership, Message, RaftEvent, Rejection,
+    Role, State, StepDown, VoteRejection, Write,
 };
 
 use crate::parse::first_directory;
@@ -98,7 +98,7 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
                 entries(&append.entries)
             };
             let compact_to = match append.compact_to {
-                0 => String::new(),
+                Index::ZERO => String::new(),
                 index => format!(", compact to {index}"),
             };
             format!(

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use littleraft_core::message::{Body, MessageClass};
-use littleraft_core::{Apply, IgnoreReason, Input, MemberId, Message, RaftEvent, State};
+use littleraft_core::{Apply, IgnoreReason, Input, MemberId, Message, RaftEvent, ReadRound, State};
 
 use crate::checks::{Commit, Property, Violation};
 use crate::machine::Machine;
@@ -24,11 +24,11 @@ pub enum Verbosity {
 
 /// Renumbers read rounds as 1, 2, 3 in order of their appearance in the transcript.
 #[derive(Default)]
-pub struct Rounds(Vec<u64>);
+pub struct Rounds(Vec<ReadRound>);
 
 impl Rounds {
-    pub fn print(&mut self, round: u64) -> String {
-        if round == 0 {
+    pub fn print(&mut self, round: ReadRound) -> String {
+        if round == ReadRound::default() {
             return String::new();
         }
         let known = self.0.iter().position(|&known| known == round);

@@ -29,7 +29,7 @@ use core::iter;
 use crate::figure2::leader::Progress;
 use crate::figure2::server::Server;
 use crate::message::AppendEntries;
-use crate::{HardState, LogId, MemberId, RaftEvent, SnapshotMeta};
+use crate::{HardState, Index, LogId, MemberId, RaftEvent, SnapshotMeta};
 
 /// The data loss that this replica has detected. See [`HardState`] for the fields.
 #[derive(Clone, Copy, Debug, Hash)]
@@ -75,9 +75,9 @@ impl LostData {
     /// Records the first of the leader's positions that conflicts with a committed entry, and
     /// returns `true` if there is none.
     fn check(&mut self, server: &mut Server, mut positions: impl Iterator<Item = LogId>) -> bool {
-        let committed = server.log.base().index..=server.commit_index;
+        let committed = server.log.base_index()..=server.commit_index;
         let conflicts = |position: &LogId| {
-            committed.contains(&position.index) && !server.log.contains(*position)
+            committed.contains(&position.index()) && !server.log.contains(*position)
         };
         let Some(position) = positions.find(conflicts) else {
             return true;
@@ -91,11 +91,16 @@ impl LostData {
     ///
     /// The leader's next request corrects a forged index. It cannot lower the position at which
     /// this replica joined, because that was committed before the first acknowledgment.
-    fn update_lost(&mut self, server: &mut Server, acknowledged: Option<u64>, leader_commit: u64) {
+    fn update_lost(
+        &mut self,
+        server: &mut Server,
+        acknowledged: Option<Index>,
+        leader_commit: Index,
+    ) {
         let term = server.current_term;
-        let by_this_leader = acknowledged.map(|index| LogId::new(index, term));
+        let by_this_leader = acknowledged.map(|index| LogId::from_parts(index, term));
         let is_superseded = |position: &LogId| {
-            acknowledged.is_some() && position.term == term && position.index > leader_commit
+            acknowledged.is_some() && position.term() == term && position.index() > leader_commit
         };
         let lost_up_to =
             by_this_leader.max(self.lost_up_to.filter(|position| !is_superseded(position)));
@@ -133,7 +138,7 @@ impl LostData {
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Acknowledged {
     /// The highest acknowledged index among the entries of this term.
-    index: Option<u64>,
+    index: Option<Index>,
     /// The follower's process id, according to its latest message.
     process: Option<u64>,
 }
@@ -141,7 +146,7 @@ pub(crate) struct Acknowledged {
 impl Acknowledged {
     /// Records an acknowledgment. The leader relies only on those from `term_start` on, because
     /// entries from earlier terms are not committed by counting replicas.
-    pub(crate) fn record(&mut self, index: u64, term_start: u64) {
+    pub(crate) fn record(&mut self, index: Index, term_start: Index) {
         self.index = self.index.max((index >= term_start).then_some(index));
     }
 
@@ -155,7 +160,7 @@ impl Acknowledged {
         self.process
     }
 
-    pub(crate) fn index(&self) -> Option<u64> {
+    pub(crate) fn index(&self) -> Option<Index> {
         self.index
     }
 }
@@ -163,8 +168,8 @@ impl Acknowledged {
 /// Emits an event if the `hint` of a rejection shows that a follower no longer has an entry that it
 /// acknowledged in this term.
 pub(crate) fn report_loss(server: &mut Server, id: MemberId, peer: &Progress, hint: LogId) {
-    let index = peer.acknowledged.index.unwrap_or(0);
-    let position = LogId::new(index, server.current_term);
+    let index = peer.acknowledged.index.unwrap_or(Index::ZERO);
+    let position = LogId::from_parts(index, server.current_term);
     if index > peer.match_index && position > hint {
         server.report(RaftEvent::LostEntries(id.replica, position));
     }

@@ -15,14 +15,14 @@ use crate::figure2::server::Server;
 use crate::message::Body;
 use crate::thesis::catch_up::has_caught_up;
 use crate::thesis::snapshot;
-use crate::{ChangeError, EntryKind, LogId, MemberId, Membership, Proposal};
+use crate::{ChangeError, EntryKind, Index, LogId, MemberId, Membership, Proposal};
 
 /// The index up to which a follower may discard its entries, which is zero unless it is a witness.
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(crate) struct Compaction(u64);
+pub(crate) struct Compaction(Index);
 
 impl Compaction {
-    pub(crate) fn index(&self) -> u64 {
+    pub(crate) fn index(&self) -> Index {
         self.0
     }
 }
@@ -44,7 +44,7 @@ pub(crate) fn update_compactions(server: &Server, peers: &mut Peers) {
         .iter()
         .filter(|(id, peer)| !members.is_witness(id.replica) && peer.is_caught_up(server))
         .map(|(_, peer)| peer.match_index)
-        .fold(server.commit_index, u64::min);
+        .fold(server.commit_index, Index::min);
     for (id, peer) in peers {
         if members.is_witness(id.replica) {
             peer.compaction = Compaction(on_full_replicas.min(slowest.max(peer.compaction.0)));
@@ -53,15 +53,15 @@ pub(crate) fn update_compactions(server: &Server, peers: &mut Peers) {
 }
 
 /// On a witness, discards the entries up to `index` that are committed and locally durable.
-pub(crate) fn compact(server: &mut Server, index: u64) {
-    if server.config.witness && index > server.log.base().index {
+pub(crate) fn compact(server: &mut Server, index: Index) {
+    if server.config.witness && index > server.log.base_index() {
         server.apply_committed();
         snapshot::compact(server, index.min(server.last_applied));
     }
 }
 
 /// Sends a witness the metadata of a snapshot at `index`, in place of the snapshot.
-pub(crate) fn send_metadata(server: &mut Server, to: MemberId, index: u64) {
+pub(crate) fn send_metadata(server: &mut Server, to: MemberId, index: Index) {
     if index <= server.last_applied {
         let base = server.log.base_at(index);
         server.send(to, Body::BeginLogAfter(base.into()));
@@ -76,13 +76,13 @@ pub(crate) fn rejects(server: &Server, proposal: &Proposal) -> bool {
 /// Returns whether this replica is a witness with an empty log. It must not be elected, because the
 /// first entry contains the leader's initial state.
 pub(crate) fn lacks_initial_state(server: &Server) -> bool {
-    server.config.witness && server.log.last().index == 0
+    server.config.witness && server.log.last_index() == Index::ZERO
 }
 
 /// Returns whether this replica is a witness that has discarded entries after `last`, and therefore
 /// cannot bring a replica whose log ends there up to date.
 pub(crate) fn has_discarded_after(server: &Server, last: LogId) -> bool {
-    server.config.witness && server.log.base().index > last.index
+    server.config.witness && server.log.base_index() > last.index()
 }
 
 /// Checks that enough full replicas of `next` have caught up, and have the entries up to `index`.
@@ -96,10 +96,10 @@ pub(crate) fn check_successor(
     server: &Server,
     peers: &Peers,
     next: &Membership,
-    index: u64,
+    index: Index,
 ) -> Result<(), ChangeError> {
     let discarded = peers.values().map(|peer| peer.compaction.0);
-    let discarded = discarded.max().unwrap_or(0);
+    let discarded = discarded.max().unwrap_or(Index::ZERO);
     let full = |members: &Membership| -> Vec<MemberId> {
         let voters = members.voting_ids();
         voters.filter(|id| members.may_lead(*id)).collect()
@@ -110,7 +110,10 @@ pub(crate) fn check_successor(
     };
     let before = full(server.membership());
     let after = full(next);
-    let needed = after.len().min(count_ready(&before, 0)).clamp(1, 2);
+    let needed = after
+        .len()
+        .min(count_ready(&before, Index::ZERO))
+        .clamp(1, 2);
     if after.len() < next.voting_ids().count() && count_ready(&after, index) < needed {
         return Err(ChangeError::NoEligibleLeader);
     }

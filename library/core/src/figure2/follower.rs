@@ -12,19 +12,19 @@ use crate::figure2::server::Server;
 use crate::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, Heartbeat, RequestHeader,
 };
-use crate::{Entry, EntryKind, LogId, MemberId, Raft};
+use crate::{Entry, EntryKind, Index, LogId, MemberId, Raft, Term};
 
 /// A follower's replication state, which is reset when the term changes.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct FollowerState {
     /// The highest index at which this log is known to match the leader's. It takes the place of
     /// the paper's "index of last new entry", and accumulates over the requests of a term.
-    verified: u64,
+    verified: Index,
     /// The leader's commit index.
-    leader_commit: u64,
+    leader_commit: Index,
     /// The highest index that this follower has acknowledged, or will acknowledge when the pending
     /// sync completes.
-    acknowledged: u64,
+    acknowledged: Index,
     /// Identifies the most recent request.
     last_request: RequestHeader,
     /// Whether an AppendEntries needs a reply, even if there is nothing new to acknowledge.
@@ -35,19 +35,10 @@ pub(crate) struct FollowerState {
 
 impl Raft {
     /// Figure 2, AppendEntries RPC, step 1: rejects a request from the leader of an earlier term.
-    pub(crate) fn reject_stale_leader(&mut self, from: MemberId, prev_log_index: u64) {
+    pub(crate) fn reject_stale_leader(&mut self, from: MemberId, prev_log_index: Index) {
+        let header = RequestHeader::default();
         let hint = LogId::default();
-        let outcome = AppendOutcome::Rejected {
-            prev_log_index,
-            hint,
-        };
-        let rejection = reply(
-            &self.server,
-            RequestHeader::default(),
-            Duration::ZERO,
-            outcome,
-        );
-        self.server.send(from, rejection);
+        reject(&mut self.server, from, header, prev_log_index, hint);
     }
 
     /// Figure 2, AppendEntries RPC, steps 2 to 5: handles a request from the current term.
@@ -65,15 +56,11 @@ impl Raft {
         // Figure 2, step 2: reject the request unless the log contains `prev_log`, the entry before
         // the new ones. Committed entries always match the leader's, even if a snapshot has
         // replaced them (Leader Completeness, Raft §5.4).
-        let prev_log_index = request.prev_log.index;
+        let prev_log_index = request.prev_log.index();
         if prev_log_index > server.commit_index && !server.log.contains(request.prev_log) {
             // The hint is the last position at which the logs may still match.
             let hint = server.log.find_conflict_by_term(request.prev_log);
-            let outcome = AppendOutcome::Rejected {
-                prev_log_index,
-                hint,
-            };
-            return server.send(from, reply(server, request.header, Duration::ZERO, outcome));
+            return reject(server, from, request.header, prev_log_index, hint);
         }
 
         // Figure 2, steps 3 to 5.
@@ -149,7 +136,7 @@ impl Raft {
         let server = &mut self.server;
         let follower = &mut self.follower;
         let Some(leader) = server.leader else { return };
-        let written = server.log.last().index.min(follower.verified);
+        let written = server.log.last_index().min(follower.verified);
         if server.out.write.is_some() && written > follower.acknowledged {
             follower.acknowledged = written;
             let promise = self.promise.extend(server); // Extension
@@ -168,24 +155,24 @@ impl FollowerState {
     fn merge_entries(
         &mut self,
         server: &mut Server,
-        prev_log_index: u64,
+        prev_log_index: Index,
         entries: Arc<[Entry]>,
-    ) -> u64 {
+    ) -> Index {
         let commit_index = server.commit_index;
         let log = &mut server.log;
         let is_known =
-            |entry: &&Entry| entry.position.index <= commit_index || log.contains(entry.position);
+            |entry: &&Entry| entry.index() <= commit_index || log.contains(entry.position);
         let known = entries.iter().take_while(is_known).count();
         let matched = prev_log_index + known as u64;
         let Some(first_new) = entries.get(known) else {
             return matched;
         };
-        if log.term_at(matched) > Some(first_new.position.term) {
+        if log.term_at(matched) > Some(first_new.term()) {
             // Terms never decrease in a log, so the request conflicts with the committed entries
             // that were skipped above. No correct leader sends it.
             return matched;
         }
-        if matched < log.last().index {
+        if matched < log.last_index() {
             // The log has an entry with the index of `first_new`, but with another term.
             log.truncate(matched + 1);
             self.verified = self.verified.min(matched);
@@ -194,19 +181,19 @@ impl FollowerState {
             0 => entries,
             _ => entries[known..].into(),
         });
-        log.last().index
+        log.last_index()
     }
 
     /// Figure 2, AppendEntries RPC, step 5: advances the commit index to the leader's, but not past
     /// the last entry that is known to match the leader's log.
-    pub(crate) fn update_commit_index(&mut self, server: &mut Server, leader_commit: u64) {
+    pub(crate) fn update_commit_index(&mut self, server: &mut Server, leader_commit: Index) {
         self.leader_commit = self.leader_commit.max(leader_commit);
         let committed = self.leader_commit.min(self.verified);
         server.commit_index = server.commit_index.max(committed);
     }
 
     /// Records that the log matches the leader's up to `index`.
-    pub(crate) fn verify(&mut self, index: u64) {
+    pub(crate) fn verify(&mut self, index: Index) {
         self.verified = self.verified.max(index);
     }
 
@@ -220,9 +207,24 @@ impl FollowerState {
         self.last_request > RequestHeader::default()
     }
 
-    pub(crate) fn leader_commit(&self) -> u64 {
+    pub(crate) fn leader_commit(&self) -> Index {
         self.leader_commit
     }
+}
+
+/// Replies with the paper's `success = false`.
+fn reject(
+    server: &mut Server,
+    to: MemberId,
+    request: RequestHeader,
+    prev_log_index: Index,
+    hint: LogId,
+) {
+    let outcome = AppendOutcome::Rejected {
+        prev_log_index,
+        hint,
+    };
+    server.send(to, reply(server, request, Duration::ZERO, outcome));
 }
 
 /// Returns the reply to the request with this header. The other fields are for extensions.
@@ -244,14 +246,13 @@ fn reply(
 /// Returns whether a correct leader of `term` could have sent this request: the entries directly
 /// follow `prev_log`, their terms neither decrease nor exceed `term`, and all membership entries
 /// can be decoded.
-fn is_well_formed(request: &AppendEntries, term: u64) -> bool {
+fn is_well_formed(request: &AppendEntries, term: Term) -> bool {
     let mut previous = request.prev_log;
     request.entries.iter().all(|entry| {
-        let position = entry.position;
-        let is_next = Some(position.index) == previous.index.checked_add(1);
-        let is_term_possible = previous.term <= position.term && position.term <= term;
+        let is_next = Some(entry.index()) == previous.index().checked_next();
+        let is_term_possible = (previous.term()..=term).contains(&entry.term());
         let is_readable = entry.kind != EntryKind::Membership || entry.membership().is_some();
-        previous = position;
+        previous = entry.position;
         is_next && is_term_possible && is_readable
     })
 }

@@ -4,8 +4,6 @@
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
-use bytes::Bytes;
-
 use crate::extensions::health::{PeerHealth, StallDetector};
 use crate::extensions::leases::Lease;
 use crate::extensions::lost_data::{self, Acknowledged};
@@ -21,14 +19,17 @@ use crate::thesis::membership::Probes;
 use crate::thesis::pipeline::Pipeline;
 use crate::thesis::proposals::{CommitNotice, Proposals};
 use crate::thesis::transfer::Transfer;
-use crate::{Entry, EntryKind, Instant, LogId, MemberId, Proposal, Raft, RaftEvent, Rejection};
+use crate::{
+    Entry, EntryKind, Index, Instant, LogId, MemberId, Proposal, ProposalNumber, Raft, RaftEvent,
+    ReadRound, Rejection,
+};
 
 /// Figure 2, volatile state on leaders. It is reinitialized after each election.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Leader {
     pub(crate) peers: Peers,
     /// The index of the first entry of this term.
-    pub(crate) term_start: u64,
+    pub(crate) term_start: Index,
 
     // Thesis and extensions.
     pub(crate) proposals: Proposals,
@@ -46,17 +47,17 @@ pub(crate) type Peers = BTreeMap<MemberId, Progress>;
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Progress {
     /// Figure 2: the index of the next entry to send. Invariant: `match_index < next_index`.
-    pub(crate) next_index: u64,
+    pub(crate) next_index: Index,
     /// Figure 2: the highest index that is known to be replicated and durable on the follower.
     /// Extension: it is reset if the follower restarts (`detect_restart`) or has lost entries.
-    pub(crate) match_index: u64,
+    pub(crate) match_index: Index,
 
     // Thesis and extensions.
     pub(crate) pipeline: Pipeline,
     pub(crate) catch_up: Round,
     pub(crate) commit_notice: CommitNotice,
     /// The latest round of read confirmation that the follower has acknowledged.
-    pub(crate) read_round: u64,
+    pub(crate) read_round: ReadRound,
     pub(crate) link: Link,
     pub(crate) health: PeerHealth,
     pub(crate) lease: Lease,
@@ -66,7 +67,7 @@ pub(crate) struct Progress {
 
 impl Raft {
     /// Handles a client's proposal. Only the leader appends it to the log.
-    pub(crate) fn propose(&mut self, number: u64, proposal: Proposal) {
+    pub(crate) fn propose(&mut self, number: ProposalNumber, proposal: Proposal) {
         let server = &mut self.server;
         let outcome = if witness::rejects(server, &proposal) {
             Err(Rejection::Witness) // Extension
@@ -86,7 +87,7 @@ impl Leader {
     /// Starts the term with an entry that has no command, because entries from earlier terms can
     /// only be committed together with an entry from the current term (Raft §8).
     pub(crate) fn new(server: &mut Server) -> Self {
-        let last = server.log.last().index;
+        let last = server.log.last_index();
         let progress = Progress {
             commit_notice: CommitNotice::awaiting(last + 1), // Thesis §6.2
             ..Progress::new(last, Link::with_estimate(server))
@@ -104,11 +105,11 @@ impl Leader {
             late_entries: LateEntries::default(),
         };
         if server.membership().version > 1 {
-            leader.append(server, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
+            leader.append(server, ProposalNumber::NONE, Proposal::noop());
         } else {
             // The first leader repeats the first membership, so that later members find it.
             let first = server.membership().next_version();
-            leader.append_membership(server, 0, &first);
+            leader.append_membership(server, ProposalNumber::NONE, &first);
         }
         leader
     }
@@ -140,7 +141,7 @@ impl Leader {
         &mut self,
         server: &mut Server,
         owner: (MemberId, u64),
-        number: u64,
+        number: ProposalNumber,
         proposal: Proposal,
     ) -> Result<(), Rejection> {
         if !self.admit_proposal(server, owner, number, &proposal)? {
@@ -156,10 +157,15 @@ impl Leader {
     }
 
     /// Appends an entry with the current term. A leader never overwrites or deletes its entries.
-    pub(crate) fn append(&mut self, server: &mut Server, number: u64, proposal: Proposal) {
+    pub(crate) fn append(
+        &mut self,
+        server: &mut Server,
+        number: ProposalNumber,
+        proposal: Proposal,
+    ) {
         let entry = Entry {
-            position: LogId::new(server.log.last().index + 1, server.current_term),
-            proposal: number,
+            position: LogId::from_parts(server.log.last_index() + 1, server.current_term),
+            proposal: number.0,
             kind: proposal.kind,
             time: server.log.next_time(server.wall_time),
             checksum: proposal.checksum,
@@ -174,7 +180,7 @@ impl Leader {
     /// `may_send` allows one request at a time until the logs match, and then a limited number of
     /// requests in flight (thesis §10.2.2).
     pub(crate) fn replicate(&mut self, server: &mut Server) {
-        let last = server.log.last().index;
+        let last = server.log.last_index();
         let max_bytes = server.config.max_message_bytes;
         for (&to, peer) in &mut self.peers {
             while last >= peer.next_index && peer.may_send(server) {
@@ -228,23 +234,23 @@ impl Leader {
         &mut self,
         server: &mut Server,
         from: MemberId,
-        index: u64,
+        index: Index,
         sent_at: Instant,
     ) {
         let Some(peer) = self.peers.get_mut(&from) else {
             return;
         };
-        if index > server.log.last().index {
+        if index > server.log.last_index() {
             // Extension: the follower has committed entries that the leader lacks. A request with
             // the leader's last entry lets it detect that.
-            peer.next_index = server.log.last().index + 1;
+            peer.next_index = server.log.last_index() + 1;
             return peer.pipeline.become_probe();
         }
         let previous = peer.match_index;
         peer.match_index = previous.max(index);
         peer.next_index = peer.next_index.max(peer.match_index + 1);
 
-        if previous == 0 && index > 0 {
+        if previous == Index::ZERO && index > Index::ZERO {
             server.report(RaftEvent::FollowerMatched(from.replica));
         }
         peer.advance_pipeline(server, previous, sent_at); // Thesis §10.2.2
@@ -272,10 +278,10 @@ impl Leader {
 
 impl Progress {
     /// Figure 2: `next_index` starts after the leader's `last` entry, and `match_index` at zero.
-    pub(crate) fn new(last: u64, link: Link) -> Self {
+    pub(crate) fn new(last: Index, link: Link) -> Self {
         Self {
             next_index: last + 1,
-            match_index: 0,
+            match_index: Index::ZERO,
             catch_up: Round::new(last + 1),
             link,
             ..Self::default()
@@ -289,20 +295,20 @@ impl Progress {
         server: &mut Server,
         from: MemberId,
         request: RequestHeader,
-        prev_log_index: u64,
+        prev_log_index: Index,
         hint: LogId,
     ) {
         // Extension: the follower has lost entries if it rejects one after acknowledging it. An
         // earlier request proves nothing, because its reply may have been delayed.
         let sent_at = request.sent_at.min(server.now);
         if prev_log_index <= self.match_index && sent_at > self.link.progress_at() {
-            self.match_index = 0;
+            self.match_index = Index::ZERO;
         }
         if prev_log_index <= self.match_index || !self.restart_pipeline(server, request.rpc_id) {
             return; // The rejection is outdated.
         }
         // Instead of one entry, skip those that the follower's hint rules out (end of Raft §5.3).
-        let conflict = server.log.find_conflict_by_term(hint).index;
+        let conflict = server.log.find_conflict_by_term(hint).index();
         self.next_index = prev_log_index.min(conflict + 1).max(self.match_index + 1);
         lost_data::report_loss(server, from, self, hint); // Extension
     }

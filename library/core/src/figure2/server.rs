@@ -9,7 +9,8 @@
 //!
 //! - A server is a *replica*, and a [`MemberId`] identifies it. A configuration is a *membership*,
 //!   its voting members are *voters*, and a majority of them is a *quorum*.
-//! - A `LogId` is the position of an entry. Positions are ordered by term, and then by index.
+//! - A `LogId` is the position of an entry: its [`Index`] and its [`Term`]. Positions are ordered
+//!   by term, and then by index.
 //! - An RPC is two messages, a request and a reply. The sender's id and term are in the envelope
 //!   ([`Message`]), which stands for the arguments `term`, `leaderId` and `candidateId`. A reply
 //!   repeats the id and the send time of its request.
@@ -40,8 +41,9 @@ use crate::thesis::reads::Reads;
 use crate::timer::Timer;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{
-    Config, HardState, IgnoreReason, Instant, MemberId, Membership, Message, Now, Outputs, Raft,
-    RaftEvent, Rejection, ReplicaId, Restored, VoteRejection, Write,
+    Config, HardState, IgnoreReason, Index, Instant, MemberId, Membership, Message, Now, Outputs,
+    ProposalNumber, Raft, RaftEvent, Rejection, ReplicaId, Restored, RpcId, Term, VoteRejection,
+    Write, WriteId,
 };
 
 /// The maximum term increase that a single message can cause.
@@ -62,7 +64,7 @@ pub(crate) enum ServerState {
 pub(crate) struct Server {
     // Figure 2, persistent state on all servers. See `Raft::persist`.
     /// The latest term that this replica has seen.
-    pub(crate) current_term: u64,
+    pub(crate) current_term: Term,
     /// The candidate that received this replica's vote in the current term.
     pub(crate) voted_for: Option<MemberId>,
     /// The entries, each with a command and the term in which a leader appended it. The first
@@ -71,9 +73,9 @@ pub(crate) struct Server {
 
     // Figure 2, volatile state on all servers.
     /// The highest index that is known to be committed.
-    pub(crate) commit_index: u64,
+    pub(crate) commit_index: Index,
     /// The highest index that the state machine has applied.
-    pub(crate) last_applied: u64,
+    pub(crate) last_applied: Index,
 
     /// The leader of the current term, if it is known.
     pub(crate) leader: Option<MemberId>,
@@ -93,12 +95,12 @@ pub(crate) struct Server {
     pub(crate) disk: Disk,
     /// The id of the most recent request. It starts at a random value, so that replies to an
     /// earlier process do not match.
-    last_rpc_id: u64,
+    last_rpc_id: RpcId,
     pub(crate) outbox: Outbox,
     pub(crate) out: Outputs,
     /// The last index of each batch that the state machine is applying. Invariant: increasing, and
     /// above `last_applied`.
-    pub(crate) applying: VecDeque<u64>,
+    pub(crate) applying: VecDeque<Index>,
 
     // Thesis and extensions.
     pub(crate) reads: Reads,
@@ -124,11 +126,11 @@ impl Raft {
         }
         let (id, base) = server.disk.begin_write(server.now);
         server.out.write = Some(Write {
-            id,
+            id: id.0,
             hard_state: HardState {
-                current_term: server.current_term,
+                current_term: server.current_term.0,
                 voted_for: server.voted_for,
-                commit_index: server.commit_index,
+                commit_index: server.commit_index.0,
                 ..self.lost_data.hard_state() // Extension
             },
             base,
@@ -137,7 +139,7 @@ impl Raft {
     }
 
     /// Continues the work that was waiting for the writes up to `write` to become durable.
-    pub(crate) fn handle_synced(&mut self, write: u64) {
+    pub(crate) fn handle_synced(&mut self, write: WriteId) {
         let server = &mut self.server;
         server.disk.synced(write, server.now);
         server.log.synced(write);
@@ -151,17 +153,18 @@ impl Raft {
     /// Compares the term of a request or reply with the current term (Raft §5.1). Returns whether
     /// the message must be handled, in which case the two terms are now equal.
     pub(crate) fn check_term(&mut self, message: &Message) -> bool {
-        if message.term < self.server.current_term {
+        let term = message.term();
+        if term < self.server.current_term {
             self.reject_stale_term(message);
             return false;
         }
         if self.rejects_disruptive_candidate(message) {
             return false; // Thesis §4.2.3
         }
-        if message.term > self.server.current_term {
+        if term > self.server.current_term {
             self.adopt_term(message);
         }
-        message.term == self.server.current_term
+        term == self.server.current_term
     }
 
     /// Figure 2, step 1 of both RPCs: rejects a request from an earlier term. Its sender learns the
@@ -170,8 +173,10 @@ impl Raft {
         let from = message.from;
         match &message.body {
             Body::RequestVote(request) => self.reject_vote(from, request, VoteRejection::StaleTerm),
-            Body::AppendEntries(request) => self.reject_stale_leader(from, request.prev_log.index),
-            Body::Heartbeat(_) => self.reject_stale_leader(from, 0),
+            Body::AppendEntries(request) => {
+                self.reject_stale_leader(from, request.prev_log.index())
+            }
+            Body::Heartbeat(_) => self.reject_stale_leader(from, Index::ZERO),
             _ => {}
         }
     }
@@ -180,10 +185,11 @@ impl Raft {
     /// follower.
     fn adopt_term(&mut self, message: &Message) {
         self.if_leader(|leader, server| leader.report_higher_term(server, message.from));
-        let term = message.term;
-        // Extension: a new replica adopts the term of its first leader, however high it is.
-        let is_first_leader = self.server.current_term == 0 && message.body.is_from_leader();
-        if self.server.is_distant(term) && !(is_first_leader && term < PLAUSIBLE_MAX) {
+        let term = message.term();
+        // Extension: a new replica adopts the term of its first leader in a single step.
+        let is_first_leader =
+            self.server.current_term == Term::ZERO && message.body.is_from_leader();
+        if self.server.is_distant(term) && !(is_first_leader && term.0 < PLAUSIBLE_MAX) {
             self.approach_distant_term(message.from);
         } else {
             self.become_follower(term, None);
@@ -199,7 +205,7 @@ impl Raft {
     }
 
     /// Becomes a follower of `leader` in `term`, which may be the current term.
-    pub(crate) fn become_follower(&mut self, term: u64, leader: Option<MemberId>) {
+    pub(crate) fn become_follower(&mut self, term: Term, leader: Option<MemberId>) {
         let server = &mut self.server;
         assert!(term >= server.current_term, "the term must not decrease");
         if term > server.current_term {
@@ -230,13 +236,13 @@ impl Server {
         let started_at = Instant::from_nanos(now.monotonic);
         // The paper restarts `commit_index` and `last_applied` at zero. A snapshot and the stored
         // commit index let them start later.
-        let snapshot = log.base().index;
-        let last = log.last().index;
+        let snapshot = log.base_index();
+        let last = log.last_index();
         Self {
-            current_term: hard_state.current_term,
+            current_term: Term(hard_state.current_term),
             voted_for: hard_state.voted_for,
             log,
-            commit_index: hard_state.commit_index.clamp(snapshot, last),
+            commit_index: Index(hard_state.commit_index).clamp(snapshot, last),
             last_applied: snapshot,
             leader: None,
             last_contact: started_at,
@@ -246,7 +252,7 @@ impl Server {
             wall_time: now.wall,
             random: Random::new(&config),
             disk: Disk::default(),
-            last_rpc_id: config.first_rpc_id(),
+            last_rpc_id: RpcId(config.first_rpc_id()),
             outbox: Outbox::default(),
             out: Outputs::default(),
             applying: VecDeque::new(),
@@ -263,7 +269,7 @@ impl Server {
     /// The caller applies them, and responds to each waiting client with the result of its entry
     /// (Figure 2, Leaders, rule 2).
     pub(crate) fn apply_committed(&mut self) {
-        let first = self.applying.back().unwrap_or(&self.last_applied) + 1;
+        let first = *self.applying.back().unwrap_or(&self.last_applied) + 1;
         let last = self.commit_index.min(self.log.durable_index());
         if self.config.witness {
             self.last_applied = last; // Extension: a witness has no state machine.
@@ -271,7 +277,7 @@ impl Server {
         {
             let max_bytes = self.config.max_apply_bytes;
             self.out.apply = self.log.batch_to_apply(first, last, max_bytes);
-            self.applying.extend(self.out.apply.last());
+            self.applying.extend(self.out.apply.last().map(Index));
         }
     }
 
@@ -279,8 +285,8 @@ impl Server {
     ///
     /// Reports may arrive out of order. After a restart, `index` may exceed the commit index if the
     /// state machine is persistent.
-    pub(crate) fn handle_applied(&mut self, index: u64) {
-        let index_in_log = index.min(self.log.last().index);
+    pub(crate) fn handle_applied(&mut self, index: Index) {
+        let index_in_log = index.min(self.log.last_index());
         self.last_applied = self.last_applied.max(index_in_log);
         self.commit_index = self.commit_index.max(self.last_applied);
         self.applying.retain(|&last| last > index);
@@ -308,20 +314,20 @@ impl Server {
             from: self.config.id,
             to,
             process: self.config.process,
-            term: self.current_term,
+            term: self.current_term.0,
             body,
         })
     }
 
     /// Returns the id for a new request, by which its reply is recognized.
-    pub(crate) fn next_rpc_id(&mut self) -> u64 {
-        self.last_rpc_id += 1;
+    pub(crate) fn next_rpc_id(&mut self) -> RpcId {
+        self.last_rpc_id = self.last_rpc_id + 1;
         self.last_rpc_id
     }
 
     /// Reports to the caller that its proposal will never be appended.
-    pub(crate) fn reject_proposal(&mut self, number: u64, rejection: Rejection) {
-        self.out.rejected.push((number, rejection));
+    pub(crate) fn reject_proposal(&mut self, number: ProposalNumber, rejection: Rejection) {
+        self.out.rejected.push((number.0, rejection));
     }
 
     /// Emits an event for logging and monitoring.
@@ -332,7 +338,7 @@ impl Server {
     /// Returns the membership in effect, which is the latest one in the log, whether or not it is
     /// committed (Raft §6).
     pub(crate) fn membership(&self) -> &Membership {
-        self.log.membership_at(u64::MAX)
+        self.log.membership_at(Index::MAX)
     }
 
     /// Returns the replica id of the leader, which events and users see.
@@ -346,7 +352,7 @@ impl Server {
     }
 
     /// Returns whether `term` is more than [`TERM_STEP_MAX`] above the current term.
-    pub(crate) fn is_distant(&self, term: u64) -> bool {
+    pub(crate) fn is_distant(&self, term: Term) -> bool {
         term > self.current_term + TERM_STEP_MAX
     }
 

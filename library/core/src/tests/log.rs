@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use crate::log::Log;
 use crate::random::Random;
-use crate::{Codec, Entry, EntryKind, LogId, Membership, Restored, SnapshotMeta};
+use crate::{Codec, Entry, EntryKind, Index, LogId, Membership, Restored, SnapshotMeta, WriteId};
 
 fn entry(index: u64, term: u64, bytes: usize) -> Entry {
     Entry {
@@ -165,7 +165,7 @@ impl Pair {
             }
             4 if last.index > base.index => {
                 let index = self.between(base.index + 1, last.index);
-                self.log.truncate(index);
+                self.log.truncate(Index(index));
                 self.model.truncate(index);
             }
             5 => {
@@ -177,18 +177,18 @@ impl Pair {
             }
             6 | 7 if self.log.has_unwritten() => {
                 self.last_write += 1;
-                let written = self.log.take_unwritten(self.last_write);
+                let written = self.log.take_unwritten(WriteId(self.last_write));
                 assert_eq!(*written, self.model.take_unwritten(self.last_write));
             }
             8 => {
                 let write_id = self.random.below(self.last_write + 1);
-                self.log.synced(write_id);
+                self.log.synced(WriteId(write_id));
                 self.model.synced(write_id);
             }
             _ => {
                 let bytes = self.random.below(400);
                 let commit_index = self.random.below(last.index + 1);
-                self.log.shrink_cache(bytes as usize, commit_index);
+                self.log.shrink_cache(bytes as usize, Index(commit_index));
             }
         }
     }
@@ -198,10 +198,10 @@ impl Pair {
         let last = self.model.last();
         assert_eq!(self.log.base(), base);
         assert_eq!(self.log.last(), last);
-        assert_eq!(self.log.durable_index(), self.model.durable(), "durable");
+        assert_eq!(self.log.durable_index().0, self.model.durable(), "durable");
         for index in 0..last.index + 2 {
-            let term = self.model.at(index).map(|at| at.term);
-            assert_eq!(self.log.term_at(index), term, "term at {index}");
+            let term = self.model.at(index).map(LogId::term);
+            assert_eq!(self.log.term_at(Index(index)), term, "term at {index}");
         }
         for index in base.index..last.index + 3 {
             let limit = LogId::new(index, self.random.below(last.term + 2));
@@ -216,14 +216,14 @@ impl Pair {
 
     fn compare_cached(&mut self, begin: u64, end: u64) {
         assert!(
-            self.log.cached_from() <= self.log.durable_index() + 1,
+            self.log.cached_from().0 <= self.log.durable_index().0 + 1,
             "entries that are not durable must be cached"
         );
         let first = self.between(begin, end + 1);
         let last = self.between(begin, end + 1);
         let max_bytes = self.random.below(300) as usize;
-        let cached = self.log.cached(first, max_bytes);
-        assert_eq!(cached.is_some(), first >= self.log.cached_from());
+        let cached = self.log.cached(Index(first), max_bytes);
+        assert_eq!(cached.is_some(), first >= self.log.cached_from().0);
         if let Some(cached) = cached {
             let expected = self.model.entries(first, end, max_bytes);
             assert_eq!(
@@ -231,10 +231,10 @@ impl Pair {
                 "entries from {first}, limited to {max_bytes} bytes"
             );
         }
-        let from = first.max(self.log.cached_from());
+        let from = first.max(self.log.cached_from().0);
         let entries = self.model.entries(from, last, usize::MAX);
         let bytes: usize = entries.iter().map(Entry::bytes).sum();
-        assert_eq!(self.log.cached_bytes(from, last), bytes);
+        assert_eq!(self.log.cached_bytes(Index(from), Index(last)), bytes);
     }
 }
 
@@ -257,30 +257,30 @@ fn log_matches_reference_model() {
 #[test]
 fn sync_of_overwritten_entries_is_ignored() {
     let mut log = with(&[1, 1, 1]);
-    log.take_unwritten(1);
-    log.truncate(2);
+    log.take_unwritten(WriteId(1));
+    log.truncate(Index(2));
     log.append(entry(2, 2, 0));
-    log.take_unwritten(2);
-    log.synced(1);
+    log.take_unwritten(WriteId(2));
+    log.synced(WriteId(1));
     assert_eq!(
-        log.durable_index(),
+        log.durable_index().0,
         1,
         "entries 2 and 3 of the first write were removed"
     );
-    log.synced(2);
-    assert_eq!(log.durable_index(), 2);
+    log.synced(WriteId(2));
+    assert_eq!(log.durable_index().0, 2);
 }
 
 #[test]
 fn conflicting_snapshot_invalidates_pending_writes() {
     let mut log = with(&[1, 1, 1, 1]);
-    log.take_unwritten(1);
+    log.take_unwritten(WriteId(1));
     log.begin_after(&base_at(2, 3));
     assert_eq!(log.last(), LogId::new(2, 3));
     log.append(entry(3, 3, 0));
-    log.synced(1);
+    log.synced(WriteId(1));
     assert_eq!(
-        log.durable_index(),
+        log.durable_index().0,
         2,
         "the write contained a different entry 3"
     );
@@ -307,7 +307,7 @@ fn cache_respects_size_limit_but_returns_one_entry() {
     let mut log = empty();
     (1..=4).for_each(|index| log.append(entry(index, 1, 100)));
     let one = entry(1, 1, 100).bytes();
-    let mut count = |first, max_bytes| log.cached(first, max_bytes).map(|some| some.len());
+    let mut count = |first, max_bytes| log.cached(Index(first), max_bytes).map(|some| some.len());
     assert_eq!(
         count(1, 0),
         Some(1),
@@ -324,7 +324,7 @@ fn cache_respects_size_limit_but_returns_one_entry() {
 fn truncating_below_the_snapshot_panics() {
     let mut log = with(&[1, 1, 1]);
     log.begin_after(&base_at(2, 1));
-    log.truncate(2);
+    log.truncate(Index(2));
 }
 
 #[test]
@@ -343,10 +343,10 @@ fn latest_timestamp_survives_eviction() {
         time,
         ..entry(1, 1, 0)
     });
-    log.take_unwritten(1);
-    log.synced(1);
-    log.shrink_cache(0, 1);
-    assert_eq!((log.cached_from(), log.next_time(0)), (2, 7));
+    log.take_unwritten(WriteId(1));
+    log.synced(WriteId(1));
+    log.shrink_cache(0, Index(1));
+    assert_eq!((log.cached_from().0, log.next_time(0)), (2, 7));
     log.begin_after(&base_at(1, 1));
     assert_eq!(log.next_time(0), 7);
 }
@@ -357,22 +357,22 @@ fn snapshot_metadata_keeps_recent_terms_across_compactions() {
     let mut log = with(&terms);
     let mut applied = SnapshotMeta::default();
     for index in 1..=60 {
-        applied.advance_to(log.position_at(index));
-        assert_eq!(log.base_at(index), applied);
+        applied.advance_to(log.position_at(Index(index)));
+        assert_eq!(log.base_at(Index(index)), applied);
         if index % 7 == 0 {
             log.begin_after(&applied);
         }
     }
     assert_eq!(applied.terms.len(), SnapshotMeta::TERMS_MAX);
-    assert_eq!(applied.position_at(60), Some(LogId::new(60, 30)));
-    assert_eq!(applied.position_at(29), Some(LogId::new(29, 15)));
+    assert_eq!(applied.position_at(Index(60)), Some(LogId::new(60, 30)));
+    assert_eq!(applied.position_at(Index(29)), Some(LogId::new(29, 15)));
     assert_eq!(
-        applied.position_at(28),
+        applied.position_at(Index(28)),
         None,
         "the term is no longer recorded"
     );
     assert_eq!(
-        applied.position_at(61),
+        applied.position_at(Index(61)),
         None,
         "the entry is after the snapshot"
     );
@@ -383,14 +383,14 @@ fn snapshot_metadata_keeps_recent_terms_across_compactions() {
 #[test]
 fn syncs_can_be_reported_in_any_order() {
     let mut log = with(&[1]);
-    log.take_unwritten(1);
+    log.take_unwritten(WriteId(1));
     log.append(entry(2, 1, 0));
-    log.take_unwritten(2);
+    log.take_unwritten(WriteId(2));
     log.append(entry(3, 1, 0));
-    log.take_unwritten(3);
+    log.take_unwritten(WriteId(3));
     for (write, durable) in [(2, 2), (1, 2), (3, 3), (2, 3)] {
-        log.synced(write);
-        assert_eq!(log.durable_index(), durable, "after write {write}");
+        log.synced(WriteId(write));
+        assert_eq!(log.durable_index().0, durable, "after write {write}");
     }
 }
 
@@ -408,7 +408,7 @@ fn truncation_reverts_several_memberships() {
             ..entry(index, 1, 0)
         });
     }
-    assert_eq!(log.membership_at(u64::MAX), &version(3));
-    log.truncate(2);
-    assert_eq!(log.membership_at(u64::MAX), &version(0));
+    assert_eq!(log.membership_at(Index::MAX), &version(3));
+    log.truncate(Index(2));
+    assert_eq!(log.membership_at(Index::MAX), &version(0));
 }

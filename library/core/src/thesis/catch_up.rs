@@ -6,21 +6,21 @@
 
 use crate::figure2::leader::{Peers, Progress};
 use crate::figure2::server::Server;
-use crate::{Instant, MemberId};
+use crate::{Index, Instant, MemberId};
 
 /// The current round of one follower.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Round {
     /// The index that completes this round.
-    target: u64,
+    target: Index,
     pub(super) deadline: Instant,
     /// The target of the previous round, if the follower reached it in time.
-    completed: Option<u64>,
+    completed: Option<Index>,
 }
 
 impl Round {
     /// Returns a first round, which ends at the next heartbeat.
-    pub(crate) fn new(target: u64) -> Self {
+    pub(crate) fn new(target: Index) -> Self {
         Self {
             target,
             ..Self::default()
@@ -35,7 +35,7 @@ pub(crate) fn advance_rounds(server: &Server, peers: &mut Peers) {
         let is_complete = peer.match_index >= peer.catch_up.target;
         if is_complete || now >= peer.catch_up.deadline {
             peer.catch_up = Round {
-                target: server.log.last().index,
+                target: server.log.last_index(),
                 deadline: now + peer.link.timeout(server),
                 completed: is_complete.then_some(peer.catch_up.target),
             };
@@ -52,7 +52,7 @@ impl Progress {
 }
 
 /// Returns whether a member has caught up, and has persisted all entries up to `index`.
-pub(crate) fn has_caught_up(server: &Server, peers: &Peers, id: MemberId, index: u64) -> bool {
+pub(crate) fn has_caught_up(server: &Server, peers: &Peers, id: MemberId, index: Index) -> bool {
     let is_ready = |peer: &Progress| peer.is_caught_up(server) && peer.match_index >= index;
     id == server.config.id || peers.get(&id).is_some_and(is_ready)
 }

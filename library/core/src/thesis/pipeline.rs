@@ -18,7 +18,7 @@ use crate::figure2::leader::{Leader, Progress};
 use crate::figure2::server::Server;
 use crate::message::AppendEntries;
 use crate::time::nanos;
-use crate::{Entry, Fetch, Instant, MemberId};
+use crate::{Entry, Fetch, Index, Instant, MemberId, RpcId};
 
 /// The round-trip time that `Config::max_in_flight_messages` is meant for.
 const WINDOW_ROUND_TRIP: Duration = Duration::from_millis(20);
@@ -28,13 +28,13 @@ const WINDOW_ROUND_TRIP: Duration = Duration::from_millis(20);
 pub(crate) struct Pipeline {
     mode: Mode,
     /// The last index and the size of each in-flight message with entries.
-    in_flight: VecDeque<(u64, usize)>,
+    in_flight: VecDeque<(Index, usize)>,
     /// The id of the most recent AppendEntries.
-    last_request: u64,
+    last_request: RpcId,
     /// The value of `last_request` when `mode` last changed.
-    last_request_at_change: u64,
-    /// The first index that is being read from storage for the follower, or zero.
-    fetching: u64,
+    last_request_at_change: RpcId,
+    /// The first index that is being read from storage for the follower.
+    fetching: Option<Index>,
     /// The number of bytes that the follower has stored of the snapshot that it needs.
     snapshot_bytes: Option<u64>,
 }
@@ -50,7 +50,7 @@ enum Mode {
     /// The leader pipelines entries without waiting for replies.
     Replicate,
     /// The follower needs a snapshot at this index or later.
-    Snapshot(u64),
+    Snapshot(Index),
 }
 
 impl Pipeline {
@@ -62,7 +62,7 @@ impl Pipeline {
     /// lost.
     fn set_mode(&mut self, mode: Mode) {
         self.mode = mode;
-        self.fetching = 0;
+        self.fetching = None;
         self.snapshot_bytes = None;
         self.in_flight.clear();
         self.last_request_at_change = self.last_request;
@@ -74,11 +74,11 @@ impl Pipeline {
 
     /// Returns the minimum index of the snapshot that the follower needs, if it needs one and the
     /// leader can provide it.
-    pub(crate) fn needs_snapshot(&self, server: &Server) -> Option<u64> {
+    pub(crate) fn needs_snapshot(&self, server: &Server) -> Option<Index> {
         let Mode::Snapshot(index) = self.mode else {
             return None;
         };
-        let index = index.max(server.log.base().index);
+        let index = index.max(server.log.base_index());
         (index <= server.last_applied && !server.config.witness).then_some(index)
     }
 
@@ -113,7 +113,7 @@ impl Progress {
     }
 
     /// Records that entries up to `last` were sent.
-    pub(crate) fn record_sent(&mut self, server: &Server, last: u64, bytes: usize) {
+    pub(crate) fn record_sent(&mut self, server: &Server, last: Index, bytes: usize) {
         if self.pipeline.in_flight.is_empty() {
             self.link.begin_transfer(server, bytes);
         }
@@ -127,12 +127,12 @@ impl Progress {
 
     /// Handles the successful reply to a request that was sent at `sent_at`. `previous` is the
     /// match index before the reply.
-    pub(crate) fn advance_pipeline(&mut self, server: &Server, previous: u64, sent_at: Instant) {
+    pub(crate) fn advance_pipeline(&mut self, server: &Server, previous: Index, sent_at: Instant) {
         let pipeline = &mut self.pipeline;
         let needs_only_entries = match pipeline.mode {
             Mode::Probe | Mode::Paused => true,
             Mode::Replicate => false,
-            Mode::Snapshot(needed) => self.match_index >= needed.max(server.log.base().index),
+            Mode::Snapshot(needed) => self.match_index >= needed.max(server.log.base_index()),
         };
         if needs_only_entries {
             // Do not resend the entries of a probe that may still be in transit.
@@ -158,7 +158,7 @@ impl Progress {
     /// When messages are reordered, the follower rejects several of them. If every rejection
     /// started a probe, the leader would resend the same entries repeatedly, and the resent
     /// messages could be rejected as well.
-    pub(crate) fn restart_pipeline(&mut self, server: &Server, rpc_id: u64) -> bool {
+    pub(crate) fn restart_pipeline(&mut self, server: &Server, rpc_id: RpcId) -> bool {
         match self.pipeline.mode {
             _ if rpc_id <= self.pipeline.last_request_at_change => return false,
             Mode::Snapshot(_) => return false,
@@ -171,21 +171,21 @@ impl Progress {
 
     /// Requests the entries from `next_index` on from storage, because they are not in memory.
     pub(crate) fn fetch_entries(&mut self, server: &mut Server, to: MemberId) {
-        let base = server.log.base().index;
+        let base = server.log.base_index();
         if self.next_index <= base {
             return self.skip_entries(server, to, base);
         }
-        self.pipeline.fetching = self.next_index;
+        self.pipeline.fetching = Some(self.next_index);
         server.out.fetch.push(Fetch {
             to,
-            first: self.next_index,
-            last: server.log.cached_from() - 1,
+            first: self.next_index.0,
+            last: server.log.cached_from().0 - 1,
             max_bytes: server.config.max_message_bytes,
         });
     }
 
     /// Falls back to a snapshot, because the entries up to `index` are compacted or unreadable.
-    fn skip_entries(&mut self, server: &mut Server, to: MemberId, index: u64) {
+    fn skip_entries(&mut self, server: &mut Server, to: MemberId, index: Index) {
         if server.membership().is_witness(to.replica) {
             witness::send_metadata(server, to, index);
             // If the message is lost, the reply to the next heartbeat triggers a retry.
@@ -223,7 +223,7 @@ impl Progress {
 
     /// Returns whether the next entries are being read from storage.
     pub(crate) fn is_fetching(&self) -> bool {
-        self.pipeline.fetching == self.next_index
+        self.pipeline.fetching == Some(self.next_index)
     }
 }
 
@@ -241,11 +241,11 @@ impl Leader {
         };
         // The follower may have received the entries by other means while they were being read from
         // storage.
-        let is_next = |first: &Entry| first.position.index == peer.next_index;
+        let is_next = |first: &Entry| first.index() == peer.next_index;
         if !peer.is_fetching() || !entries.first().is_none_or(is_next) {
             return;
         }
-        peer.pipeline.fetching = 0;
+        peer.pipeline.fetching = None;
         if !entries.is_empty() {
             // The log may have changed during the read.
             if server.log.has_all(&entries) {
@@ -279,7 +279,7 @@ impl Leader {
         if peer.acknowledged.is_new_process(process) {
             *peer = Progress {
                 acknowledged: peer.acknowledged,
-                ..Progress::new(server.log.last().index, peer.link.restarted())
+                ..Progress::new(server.log.last_index(), peer.link.restarted())
             };
         }
     }

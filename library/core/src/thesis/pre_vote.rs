@@ -8,7 +8,7 @@
 use crate::extensions::witness;
 use crate::figure2::server::ServerState;
 use crate::message::{Body, RequestVote, VoteKind};
-use crate::{Campaign, MemberId, Message, Raft, RaftEvent, VoteRejection};
+use crate::{Campaign, MemberId, Message, Raft, RaftEvent, Term, VoteRejection};
 
 impl Raft {
     /// Starts a pre-vote after an election timeout.
@@ -37,7 +37,7 @@ impl Raft {
 
     /// Handles a pre-vote request. The request does not change this replica's state, unless the
     /// candidate's term is implausibly high.
-    pub(crate) fn handle_pre_vote(&mut self, from: MemberId, term: u64, request: RequestVote) {
+    pub(crate) fn handle_pre_vote(&mut self, from: MemberId, term: Term, request: RequestVote) {
         let supports_leader = self.supports_leader();
         if self.server.is_distant(term) {
             if !supports_leader {
@@ -56,7 +56,7 @@ impl Raft {
         // Reply with the higher of the two terms. The candidate would drop a reply with a lower
         // term as stale, and a higher term lets a lagging candidate catch up.
         let mut reply = server.message(from, request.reply(rejection.is_none()));
-        reply.term = term.max(server.current_term);
+        reply.term = term.max(server.current_term).0;
         server.out.messages.push(reply);
         if let Some(rejection) = rejection {
             server.report(RaftEvent::VoteRejected(from.replica, rejection));

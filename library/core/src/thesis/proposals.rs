@@ -20,7 +20,7 @@ use crate::figure2::server::{Server, ServerState};
 use crate::message::{AppendEntries, Body, Forward};
 use crate::thesis::transfer::Transfer;
 use crate::timer::Timer;
-use crate::{Entry, Instant, MemberId, Proposal, Raft, Rejection};
+use crate::{Entry, Index, Instant, MemberId, Proposal, ProposalNumber, Raft, Rejection};
 
 /// Returns the prefix of a proposal number, which is its upper 32 bits. Each process picks a random
 /// prefix and uses the lower 32 bits as a counter.
@@ -42,23 +42,23 @@ struct Prefix {
     /// The replica and process that used the prefix first.
     owner: (MemberId, u64),
     /// The highest number that was appended or rejected.
-    seen: u64,
+    seen: ProposalNumber,
     /// The highest number that was appended.
-    appended: u64,
+    appended: ProposalNumber,
 }
 
 impl Proposals {
     pub(crate) fn new(server: &Server) -> Self {
         let first = server.commit_index + 1;
-        let last = server.log.last().index;
+        let last = server.log.last_index();
         Self {
             prefixes: BTreeMap::new(),
             uncommitted_bytes: server.log.cached_bytes(first, last),
         }
     }
 
-    pub(crate) fn record_accepted(&mut self, number: u64) {
-        let prefix = self.prefixes.entry(prefix_of(number));
+    pub(crate) fn record_accepted(&mut self, number: ProposalNumber) {
+        let prefix = self.prefixes.entry(prefix_of(number.0));
         prefix.and_modify(|prefix| prefix.appended = number);
     }
 
@@ -67,7 +67,7 @@ impl Proposals {
     }
 
     /// Records that the commit index is about to advance to `index`.
-    pub(crate) fn record_commit(&mut self, server: &Server, index: u64) {
+    pub(crate) fn record_commit(&mut self, server: &Server, index: Index) {
         self.uncommitted_bytes -= server.log.cached_bytes(server.commit_index + 1, index);
     }
 }
@@ -83,14 +83,14 @@ pub(crate) struct CommitNotice {
     /// The index of the follower's latest forwarded proposal, or of the first entry of this term.
     /// Once that entry is committed, a proposal to an earlier leader that is not in the log is
     /// lost.
-    awaited: u64,
+    awaited: Index,
     /// The last commit index that was sent to the follower.
-    sent: u64,
+    sent: Index,
     pub(super) timer: Timer,
 }
 
 impl CommitNotice {
-    pub(crate) fn awaiting(awaited: u64) -> Self {
+    pub(crate) fn awaiting(awaited: Index) -> Self {
         Self {
             awaited,
             ..Self::default()
@@ -104,7 +104,12 @@ impl CommitNotice {
 
     /// Starts the timer if a notice would let the follower apply entries that it has acknowledged,
     /// and returns whether a notice is due.
-    pub(crate) fn poll(&mut self, server: &Server, match_index: u64, transfer: &Transfer) -> bool {
+    pub(crate) fn poll(
+        &mut self,
+        server: &Server,
+        match_index: Index,
+        transfer: &Transfer,
+    ) -> bool {
         let now = server.now;
         if transfer.is_active() {
             // A reply from the next term would depose a removed leader before it reports its
@@ -134,9 +139,16 @@ impl Raft {
     }
 
     /// Forwards a proposal to the leader.
-    pub(crate) fn forward(&mut self, number: u64, proposal: Proposal) -> Result<(), Rejection> {
+    pub(crate) fn forward(
+        &mut self,
+        number: ProposalNumber,
+        proposal: Proposal,
+    ) -> Result<(), Rejection> {
         let leader = self.server.leader.ok_or(Rejection::NoLeader)?;
-        let forward = Forward { number, proposal };
+        let forward = Forward {
+            number: number.0,
+            proposal,
+        };
         self.server.send(leader, Body::Forward(forward));
         Ok(())
     }
@@ -150,12 +162,14 @@ impl Leader {
         server: &mut Server,
         from: MemberId,
         process: u64,
-        Forward { number, proposal }: Forward,
+        forward: Forward,
     ) {
-        if let Err(rejection) = self.accept_proposal(server, (from, process), number, proposal) {
-            server.send(from, Body::ForwardRejected(number, rejection));
+        let number = ProposalNumber(forward.number);
+        let outcome = self.accept_proposal(server, (from, process), number, forward.proposal);
+        if let Err(rejection) = outcome {
+            server.send(from, Body::ForwardRejected(forward.number, rejection));
         } else if let Some(peer) = self.peers.get_mut(&from) {
-            peer.commit_notice.awaited = server.log.last().index;
+            peer.commit_notice.awaited = server.log.last_index();
         }
     }
 
@@ -165,14 +179,14 @@ impl Leader {
         &mut self,
         server: &Server,
         owner: (MemberId, u64),
-        number: u64,
+        number: ProposalNumber,
         proposal: &Proposal,
     ) -> Result<bool, Rejection> {
-        let prefix = self.proposals.prefixes.entry(prefix_of(number));
+        let prefix = self.proposals.prefixes.entry(prefix_of(number.0));
         let prefix = prefix.or_insert(Prefix {
             owner,
-            seen: 0,
-            appended: 0,
+            seen: ProposalNumber::NONE,
+            appended: ProposalNumber::NONE,
         });
         if prefix.owner != owner {
             return Err(Rejection::PrefixInUse);
@@ -181,8 +195,8 @@ impl Leader {
             return Ok(false);
         }
         prefix.seen = number;
-        if prefix.appended < proposal.after {
-            return Err(Rejection::Gap(prefix.appended));
+        if prefix.appended < ProposalNumber(proposal.after) {
+            return Err(Rejection::Gap(prefix.appended.0));
         }
         self.check_capacity(server)?;
         let version = server.membership().version;

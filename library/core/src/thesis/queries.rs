@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::figure2::server::Server;
 use crate::message::Body;
 use crate::thesis::reads::Reader;
-use crate::{MemberId, Raft};
+use crate::{MemberId, Raft, Term};
 
 /// A query for the leader's state machine. The replica emits it only after a quorum has confirmed
 /// the replica's leadership in a heartbeat round that started after the query arrived.
@@ -34,7 +34,7 @@ impl Raft {
     /// Delivers the state machine's response to a query. The response is dropped unless this
     /// replica is still the leader of the term in which the query was confirmed.
     pub(crate) fn respond_to_query(&mut self, query: &LeaderQuery, response: Option<Bytes>) {
-        if !self.is_leader() || query.term != self.server.current_term {
+        if !self.is_leader() || Term(query.term) != self.server.current_term {
             return;
         }
         if query.from == self.server.config.id {

@@ -14,7 +14,7 @@ use crate::extensions::leases;
 use crate::figure2::leader::{Leader, reached_by_quorum};
 use crate::figure2::server::Server;
 use crate::message::Body;
-use crate::{Instant, LeaderQuery, MemberId, Raft, Rejection};
+use crate::{Index, Instant, LeaderQuery, MemberId, Raft, ReadRound, Rejection};
 
 /// The maximum number of reads that can wait for a read index.
 const READS_MAX: usize = 1 << 16;
@@ -27,7 +27,7 @@ pub(crate) enum Reader {
     /// A read on this replica.
     Local { ticket: u64 },
     /// A follower's [`Body::ReadIndex`] request, with the follower's round.
-    Follower(MemberId, u64),
+    Follower(MemberId, ReadRound),
     /// A leader query ([`Body::Query`]), with its sender and number.
     LeaderQuery(MemberId, u64, Bytes),
 }
@@ -42,7 +42,7 @@ pub(crate) struct Reads {
     /// The unconfirmed rounds, oldest first.
     rounds: VecDeque<Round>,
     /// The id of the latest round. The leader includes it in every request.
-    latest_round: u64,
+    latest_round: ReadRound,
     /// When the latest round began.
     pub(super) began_at: Instant,
     /// Whether the follower's request must be sent again.
@@ -51,9 +51,9 @@ pub(crate) struct Reads {
 
 #[derive(Clone, Debug, Hash)]
 struct Round {
-    id: u64,
+    id: ReadRound,
     /// The commit index at the start of the round, which becomes the leader's read index.
-    index: u64,
+    index: Index,
     readers: Vec<Reader>,
 }
 
@@ -72,7 +72,7 @@ impl Reads {
     }
 
     /// Takes the oldest round if it did not begin after the round with this `id`.
-    fn take_round(&mut self, id: u64) -> Option<Round> {
+    fn take_round(&mut self, id: ReadRound) -> Option<Round> {
         self.rounds.front().filter(|round| round.id <= id)?;
         self.rounds.pop_front()
     }
@@ -94,7 +94,7 @@ impl Reads {
         self.is_repeat_due = !self.rounds.is_empty();
     }
 
-    pub(crate) fn latest_round(&self) -> u64 {
+    pub(crate) fn latest_round(&self) -> ReadRound {
         self.latest_round
     }
 
@@ -142,7 +142,8 @@ impl Leader {
         if server.reads.rounds.is_empty() {
             return;
         }
-        let confirmed = reached_by_quorum(server, &self.peers, u64::MAX, |peer| peer.read_round);
+        let confirmed =
+            reached_by_quorum(server, &self.peers, ReadRound::MAX, |peer| peer.read_round);
         while let Some(round) = server.reads.take_round(confirmed) {
             report_read_index(server, round.readers, round.index);
         }
@@ -180,7 +181,7 @@ impl Raft {
     }
 
     /// Completes a round and all earlier ones, whose reads also arrived before the request.
-    pub(crate) fn handle_read_reply(&mut self, id: u64, index: u64) {
+    pub(crate) fn handle_read_reply(&mut self, id: ReadRound, index: Index) {
         let server = &mut self.server;
         let mut rounds = server.reads.rounds.iter();
         if rounds.any(|round| round.id == id) {
@@ -194,7 +195,8 @@ impl Raft {
 
 /// Moves the waiting reads to a new round.
 fn add_round(server: &mut Server) {
-    let id = server.next_rpc_id();
+    // Like an RPC id, a round must not match a reply to an earlier process.
+    let id = ReadRound(server.next_rpc_id().0);
     let reads = &mut server.reads;
     reads.latest_round = id;
     reads.began_at = server.now;
@@ -206,16 +208,16 @@ fn add_round(server: &mut Server) {
 }
 
 /// Delivers the read index. Each replica serves its own reads once it has applied that index.
-fn report_read_index(server: &mut Server, readers: Vec<Reader>, index: u64) {
+fn report_read_index(server: &mut Server, readers: Vec<Reader>, index: Index) {
     for reader in readers {
         match reader {
-            Reader::Local { ticket } => server.out.reads.push((ticket, Ok(index))),
+            Reader::Local { ticket } => server.out.reads.push((ticket, Ok(index.0))),
             Reader::Follower(id, round) => server.send(id, Body::ReadIndexReply { round, index }),
             Reader::LeaderQuery(from, number, query) => server.out.queries.push(LeaderQuery {
                 from,
                 number,
-                term: server.current_term,
-                index,
+                term: server.current_term.0,
+                index: index.0,
                 time: server.log.next_time(server.wall_time),
                 query,
             }),

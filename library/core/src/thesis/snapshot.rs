@@ -11,7 +11,7 @@ use alloc::boxed::Box;
 use crate::figure2::leader::Leader;
 use crate::figure2::server::Server;
 use crate::message::{InstallSnapshot, InstallSnapshotReply, SnapshotOutcome};
-use crate::{MemberId, Raft, SnapshotMeta};
+use crate::{Index, MemberId, Raft, SnapshotMeta};
 
 impl Raft {
     /// Passes a snapshot chunk from the leader on to the caller, if the snapshot can be installed.
@@ -33,7 +33,7 @@ impl Raft {
             // A delayed message has already delivered the entries that the snapshot covers. Keep
             // these entries, because this replica may be part of the majority that committed them.
             let follower = &mut self.follower;
-            let index = base.position.index;
+            let index = base.position.index();
             follower.verify(index);
             follower.update_commit_index(&mut self.server, index);
             follower.schedule_reply();
@@ -53,7 +53,7 @@ impl Raft {
     /// Returns whether the snapshot is valid and ahead of the commit index.
     fn may_install(&mut self, base: &SnapshotMeta) -> bool {
         let server = &mut self.server;
-        if !base.is_plausible() || base.position.term > server.current_term {
+        if !base.is_plausible() || base.position.term() > server.current_term {
             return false;
         }
         if !self.lost_data.check_snapshot(server, base) {
@@ -62,8 +62,8 @@ impl Raft {
         }
         // Accepting a newer snapshot would overwrite the file of a snapshot that is still being
         // installed.
-        let is_installing = server.last_applied < server.log.base().index;
-        base.position.index > server.commit_index && !is_installing
+        let is_installing = server.last_applied < server.log.base_index();
+        base.position.index() > server.commit_index && !is_installing
     }
 
     /// Installs a durable snapshot. The log, the membership and the commit index advance together.
@@ -71,7 +71,7 @@ impl Raft {
     /// The state machine then loads the snapshot; see [`Outputs::install`](crate::Outputs).
     fn install_snapshot(&mut self, base: SnapshotMeta) {
         let server = &mut self.server;
-        let index = base.position.index;
+        let index = base.position.index();
         server.commit_index = index;
         // The leader has all committed entries, so the logs match up to the snapshot index.
         // `acknowledge` sends the reply once the snapshot metadata is synced.
@@ -107,8 +107,8 @@ impl Leader {
 
 /// Discards the entries up to `index`, which a local snapshot covers. Replies do not wait for this
 /// write, because applied entries are already durable.
-pub(crate) fn compact(server: &mut Server, index: u64) {
-    if index > server.log.base().index && index <= server.last_applied {
+pub(crate) fn compact(server: &mut Server, index: Index) {
+    if index > server.log.base_index() && index <= server.last_applied {
         begin_log_after(server, server.log.base_at(index));
     }
 }

@@ -115,7 +115,7 @@ impl Leader {
         if self.transfer.is_active() || server.is_eligible_to_lead() {
             return;
         }
-        let last = server.log.last().index;
+        let last = server.log.last_index();
         let mut peers = self.peers.iter();
         if peers.any(|(id, peer)| could_take_over(server, *id, peer) && peer.match_index >= last) {
             self.transfer_leadership(server, None, TransferReason::Ineligible);
@@ -137,7 +137,7 @@ impl Leader {
             return;
         };
         let peer = self.peers.get(&attempt.to);
-        let has_all = peer.is_some_and(|peer| peer.match_index == server.log.last().index);
+        let has_all = peer.is_some_and(|peer| peer.match_index == server.log.last_index());
         if has_all && !attempt.is_sent {
             attempt.is_sent = true;
             self.transfer.last_target = Some(attempt.to);

@@ -10,9 +10,9 @@ use littleraft_core::message::{
     SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
-    Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, Instant, LogId,
-    Member, MemberId, Membership, Message, Proposal, Rejection, Replacement, ReplicaId, Role,
-    SnapshotMeta, Timing,
+    Change, ChangeError, Codec, DecodeError, Entry, EntryKind, HardState, Identity, Index, Instant,
+    LogId, Member, MemberId, Membership, Message, Proposal, ReadRound, Rejection, Replacement,
+    ReplicaId, Role, RpcId, SnapshotMeta, Timing,
 };
 
 /// A generator of random values of all types.
@@ -38,9 +38,9 @@ impl Any {
 
     fn header(&mut self) -> RequestHeader {
         RequestHeader {
-            rpc_id: self.number(),
+            rpc_id: RpcId(self.number()),
             sent_at: Instant::from_nanos(self.number()),
-            read_round: self.number(),
+            read_round: ReadRound(self.number()),
             timeout_estimate: Duration::from_nanos(self.number()),
             transfer_allowance: Duration::from_nanos(self.number()),
         }
@@ -251,14 +251,14 @@ impl Any {
     fn body(&mut self) -> Body {
         match self.below(23) {
             0 => Body::RequestVote(RequestVote {
-                rpc_id: self.number(),
+                rpc_id: RpcId(self.number()),
                 kind: self.vote_kind(),
                 last_log: self.position(),
                 sent_at: Instant::from_nanos(self.number()),
                 timeout_estimate: Duration::from_nanos(self.number()),
             }),
             1 => Body::RequestVoteReply(RequestVoteReply {
-                rpc_id: self.number(),
+                rpc_id: RpcId(self.number()),
                 kind: self.vote_kind(),
                 vote_granted: self.truth(),
                 sent_at: Instant::from_nanos(self.number()),
@@ -266,10 +266,10 @@ impl Any {
             2 => Body::AppendEntries(AppendEntries {
                 header: self.header(),
                 prev_log: self.position(),
-                leader_commit: self.number(),
-                compact_to: self.number(),
+                leader_commit: Index(self.number()),
+                compact_to: Index(self.number()),
                 time: self.number(),
-                acknowledged: self.maybe(Self::number),
+                acknowledged: self.maybe(Self::number).map(Index),
                 entries: self.some(Self::entry).into(),
             }),
             3 => Body::AppendEntriesReply(AppendEntriesReply {
@@ -279,9 +279,9 @@ impl Any {
                 is_slow: self.truth(),
                 outcome: match (self.truth(), self.truth()) {
                     (true, true) => AppendOutcome::Heartbeat,
-                    (true, false) => AppendOutcome::Matched(self.number()),
+                    (true, false) => AppendOutcome::Matched(Index(self.number())),
                     (false, _) => AppendOutcome::Rejected {
-                        prev_log_index: self.number(),
+                        prev_log_index: Index(self.number()),
                         hint: self.position(),
                     },
                 },
@@ -300,10 +300,10 @@ impl Any {
                 proposal: self.proposal(),
             }),
             7 => Body::ForwardRejected(self.number(), self.rejection()),
-            8 => Body::ReadIndex(self.number()),
+            8 => Body::ReadIndex(ReadRound(self.number())),
             9 => Body::ReadIndexReply {
-                round: self.number(),
-                index: self.number(),
+                round: ReadRound(self.number()),
+                index: Index(self.number()),
             },
             10 => Body::Removed {
                 committed: self.position(),
@@ -311,7 +311,7 @@ impl Any {
             },
             11 => Body::Heartbeat(Heartbeat {
                 header: self.header(),
-                leader_commit: self.number(),
+                leader_commit: Index(self.number()),
             }),
             12 => Body::Transfer(self.maybe(Self::id)),
             13 => Body::Query(self.number(), self.payload()),
@@ -508,15 +508,15 @@ fn message_encoding_is_stable() {
         term: 7,
         body: Body::AppendEntries(AppendEntries {
             header: RequestHeader {
-                rpc_id: 0x11,
+                rpc_id: RpcId(0x11),
                 sent_at: Instant::from_nanos(0x12),
-                read_round: 0x13,
+                read_round: ReadRound(0x13),
                 timeout_estimate: Duration::from_nanos(0x14),
                 transfer_allowance: Duration::from_nanos(0x15),
             },
             prev_log: LogId::new(4, 1),
-            leader_commit: 3,
-            compact_to: 2,
+            leader_commit: Index(3),
+            compact_to: Index(2),
             time: 0,
             acknowledged: None,
             entries: [golden_entry()].into(),

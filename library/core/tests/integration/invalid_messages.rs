@@ -10,8 +10,8 @@ use littleraft_core::message::{
     SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
-    Codec, Entry, EntryKind, Fetch, Input, Instant, LogId, Membership, Message, Now, Proposal,
-    Raft, Rejection, ReplicaId, Restored, SnapshotMeta, State, Timing,
+    Codec, Entry, EntryKind, Fetch, Index, Input, Instant, LogId, Membership, Message, Now,
+    Proposal, Raft, ReadRound, Rejection, ReplicaId, Restored, RpcId, SnapshotMeta, State, Timing,
 };
 
 use crate::peer::{config, member_id, message, voters};
@@ -143,12 +143,12 @@ fn append(prev: LogId, entries: Vec<Entry>) -> Body {
 fn append_and_commit(prev: LogId, entries: Vec<Entry>, committed: u64) -> Body {
     Body::AppendEntries(AppendEntries {
         header: RequestHeader {
-            rpc_id: 1,
+            rpc_id: RpcId(1),
             ..RequestHeader::default()
         },
         prev_log: prev,
-        leader_commit: committed,
-        compact_to: 0,
+        leader_commit: Index(committed),
+        compact_to: Index::ZERO,
         time: 0,
         acknowledged: None,
         entries: entries.into(),
@@ -188,7 +188,7 @@ fn malformed_entries_are_not_appended() {
             let Body::AppendEntriesReply(reply) = &message.body else {
                 return false;
             };
-            matches!(reply.outcome, AppendOutcome::Matched(index) if index > 3)
+            matches!(reply.outcome, AppendOutcome::Matched(index) if index > Index(3))
         });
         assert!(!acknowledged, "{what}");
         replica.raft.check_invariants();
@@ -235,16 +235,16 @@ fn acknowledgment_beyond_the_log_is_ignored() {
     for index in [last + 1, last + 1_000_000, u64::MAX] {
         let reply = AppendEntriesReply {
             request: RequestHeader {
-                rpc_id: 1,
+                rpc_id: RpcId(1),
                 sent_at: Instant::from_nanos(replica.now),
-                read_round: 0,
+                read_round: ReadRound(0),
                 timeout_estimate: Duration::ZERO,
                 transfer_allowance: Duration::ZERO,
             },
             promise: Duration::ZERO,
             is_eligible_to_lead: true,
             is_slow: false,
-            outcome: AppendOutcome::Matched(index),
+            outcome: AppendOutcome::Matched(Index(index)),
         };
         replica.receive(2, term, Body::AppendEntriesReply(reply));
         assert_eq!(replica.raft.commit_index(), 0, "acknowledged up to {index}");
@@ -350,24 +350,25 @@ impl Any {
         let last = raft.last().index;
         // Some messages are replies to real requests.
         let number = match received.map(|message| &message.body) {
-            Some(Body::RequestVote(vote)) => vote.rpc_id,
-            Some(Body::AppendEntries(append)) => append.header.rpc_id,
+            Some(Body::RequestVote(vote)) => vote.rpc_id.0,
+            Some(Body::AppendEntries(append)) => append.header.rpc_id.0,
             Some(Body::InstallSnapshot(chunk)) => chunk.rpc_id,
             Some(Body::Forward(forward)) => forward.number,
-            Some(Body::ReadIndex(number) | Body::Query(number, _)) => *number,
+            Some(Body::ReadIndex(round)) => round.0,
+            Some(Body::Query(number, _)) => *number,
             _ => self.number(1),
         };
         let ballots = [VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer];
         match self.below(12) {
             0 => Body::RequestVote(RequestVote {
-                rpc_id: number,
+                rpc_id: RpcId(number),
                 kind: ballots[self.below(3) as usize],
                 last_log: self.position(raft),
                 sent_at: Instant::ZERO,
                 timeout_estimate: Duration::ZERO,
             }),
             1 => Body::RequestVoteReply(RequestVoteReply {
-                rpc_id: number,
+                rpc_id: RpcId(number),
                 kind: ballots[self.below(3) as usize],
                 vote_granted: self.below(4) > 0,
                 sent_at: Instant::ZERO,
@@ -378,17 +379,17 @@ impl Any {
                 let follow = prev.index.wrapping_add(1);
                 Body::AppendEntries(AppendEntries {
                     header: RequestHeader {
-                        rpc_id: number,
+                        rpc_id: RpcId(number),
                         sent_at: Instant::from_nanos(self.number(1)),
-                        read_round: self.number(1),
+                        read_round: ReadRound(self.number(1)),
                         timeout_estimate: Duration::ZERO,
                         transfer_allowance: Duration::ZERO,
                     },
                     prev_log: prev,
-                    leader_commit: self.number(last),
-                    compact_to: self.number(last),
+                    leader_commit: Index(self.number(last)),
+                    compact_to: Index(self.number(last)),
                     time: 0,
-                    acknowledged: (self.below(4) == 0).then(|| self.number(last)),
+                    acknowledged: (self.below(4) == 0).then(|| self.number(last)).map(Index),
                     entries: (0..self.below(3))
                         .map(|more| entry(follow.wrapping_add(more), terms))
                         .collect(),
@@ -396,9 +397,9 @@ impl Any {
             }
             4 | 5 => Body::AppendEntriesReply(AppendEntriesReply {
                 request: RequestHeader {
-                    rpc_id: number,
+                    rpc_id: RpcId(number),
                     sent_at: Instant::from_nanos(self.number(1)),
-                    read_round: self.number(1),
+                    read_round: ReadRound(self.number(1)),
                     timeout_estimate: Duration::ZERO,
                     transfer_allowance: Duration::ZERO,
                 },
@@ -407,9 +408,9 @@ impl Any {
                 is_slow: false,
                 outcome: match self.below(5) {
                     0 => AppendOutcome::Heartbeat,
-                    1 | 2 => AppendOutcome::Matched(self.number(last)),
+                    1 | 2 => AppendOutcome::Matched(Index(self.number(last))),
                     _ => AppendOutcome::Rejected {
-                        prev_log_index: self.number(last),
+                        prev_log_index: Index(self.number(last)),
                         hint: self.position(raft),
                     },
                 },
@@ -429,22 +430,22 @@ impl Any {
             }),
             9 => Body::ForwardRejected(number, Rejection::Busy),
             _ => match self.below(11) {
-                0 => Body::ReadIndex(number),
+                0 => Body::ReadIndex(ReadRound(number)),
                 4 => Body::Query(number, Bytes::from_static(b"?")),
                 5 => Body::QueryReply(number, Some(Bytes::from_static(b"!"))),
                 1 => Body::ReadIndexReply {
-                    round: number,
-                    index: self.number(last),
+                    round: ReadRound(number),
+                    index: Index(self.number(last)),
                 },
                 2 => Body::Heartbeat(Heartbeat {
                     header: RequestHeader {
-                        rpc_id: number,
+                        rpc_id: RpcId(number),
                         sent_at: Instant::from_nanos(self.number(1)),
-                        read_round: self.number(1),
+                        read_round: ReadRound(self.number(1)),
                         timeout_estimate: Duration::ZERO,
                         transfer_allowance: Duration::ZERO,
                     },
-                    leader_commit: self.number(last),
+                    leader_commit: Index(self.number(last)),
                 }),
                 3 => Body::BeginLogAfter(self.chunk(raft, number).base.into()),
                 6 => Body::Transfer((self.below(2) == 0).then(|| ReplicaId(self.number(2)))),

@@ -11,8 +11,8 @@ use littleraft_core::message::{
     RequestVoteReply, VoteKind,
 };
 use littleraft_core::{
-    Apply, Config, Entry, EntryKind, HardState, Input, Instant, Leases, LogId, Message, Now,
-    Outputs, Proposal, Raft, Rejection, Restored, SnapshotMeta, State, Timing,
+    Apply, Config, Entry, EntryKind, HardState, Index, Input, Instant, Leases, LogId, Message, Now,
+    Outputs, Proposal, Raft, Rejection, Restored, RpcId, SnapshotMeta, State, Timing,
 };
 
 use crate::peer::{config, member_id, message, voters};
@@ -217,7 +217,7 @@ fn stale_rejection_never_lowers_match_index() {
             under_way.extend(drain(&mut first, now));
             match outcome(&answer) {
                 AppendOutcome::Rejected { .. } => rejections.push(answer),
-                AppendOutcome::Matched(index) => matched = matched.max(*index),
+                AppendOutcome::Matched(index) => matched = matched.max(index.0),
                 AppendOutcome::Heartbeat => {}
             }
             for late in &rejections {
@@ -450,7 +450,7 @@ fn acknowledged(message: &Message) -> Option<Message> {
             promise: Duration::ZERO,
             is_eligible_to_lead: true,
             is_slow: false,
-            outcome: AppendOutcome::Matched(last),
+            outcome: AppendOutcome::Matched(Index(last)),
         }),
         ..message.clone()
     })
@@ -491,7 +491,7 @@ fn election_timeout_doubles_without_a_leader() {
     for (term, times) in [(2, 1), (3, 2), (4, 4), (5, 4), (6, 4)] {
         now.monotonic += 1;
         let vote = RequestVote {
-            rpc_id: term,
+            rpc_id: RpcId(term),
             kind: VoteKind::Vote,
             last_log: LogId::new(1, 1),
             sent_at: Instant::ZERO,
@@ -508,8 +508,8 @@ fn election_timeout_doubles_without_a_leader() {
     let append = AppendEntries {
         header: RequestHeader::default(),
         prev_log: LogId::new(1, 1),
-        leader_commit: 0,
-        compact_to: 0,
+        leader_commit: Index::ZERO,
+        compact_to: Index::ZERO,
         time: 0,
         acknowledged: None,
         entries: Arc::default(),

@@ -8,7 +8,7 @@ use littleraft_core::message::{
     AppendEntriesReply, AppendOutcome, Body, RequestHeader, RequestVoteReply,
 };
 use littleraft_core::{
-    EntryKind, HardState, Input, Instant, LogId, Message, Now, Proposal, Raft, Restored,
+    EntryKind, HardState, Index, Input, Instant, LogId, Message, Now, Proposal, Raft, Restored,
     SnapshotMeta, State,
 };
 
@@ -73,7 +73,7 @@ fn answer(raft: &mut Raft, now: Now, request: Message) {
             is_eligible_to_lead: true,
             is_slow: false,
             outcome: AppendOutcome::Rejected {
-                prev_log_index: append.prev_log.index,
+                prev_log_index: Index(append.prev_log.index),
                 hint: LogId::default(),
             },
         }),
@@ -108,7 +108,7 @@ fn leader_abandons_fetch_once_follower_has_the_entries() {
             promise: Duration::ZERO,
             is_eligible_to_lead: true,
             is_slow: false,
-            outcome: AppendOutcome::Matched(index),
+            outcome: AppendOutcome::Matched(Index(index)),
         });
         let reply = message(2, raft.term(), reply);
         raft.step(now, Input::Message(reply.into()));

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use littleraft_core::message::{AppendEntries, Body, RequestHeader};
-use littleraft_core::{Entry, EntryKind, Input, LogId, Now, Raft, Restored, SnapshotMeta};
+use littleraft_core::{Entry, EntryKind, Index, Input, LogId, Now, Raft, Restored, SnapshotMeta};
 
 use crate::peer::{config, message, voters};
 
@@ -30,8 +30,8 @@ fn replica(witness: bool) -> Raft {
     let append = AppendEntries {
         header: RequestHeader::default(),
         prev_log: LogId::default(),
-        leader_commit: 0,
-        compact_to: 0,
+        leader_commit: Index::ZERO,
+        compact_to: Index::ZERO,
         time: 0,
         acknowledged: None,
         entries: (1..=3).map(|index| entry(index, 5)).collect(),

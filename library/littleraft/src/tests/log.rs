@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use littleraft_core::LogId;
 use littleraft_core::message::AppendOutcome;
 use littleraft_core::message::Body;
+use littleraft_core::{Index, LogId, RpcId};
 
 use super::fixture::{Node, SECOND, Store, command, empty_append, heartbeat};
 use crate::host::TaskKind;
@@ -21,7 +21,7 @@ fn with_full_disk() -> Node<Store> {
 
 fn append(node: &mut Node<Store>, index: u64, bytes: usize) {
     let mut append = empty_append();
-    append.header.rpc_id = index;
+    append.header.rpc_id = RpcId(index);
     append.prev_log = LogId::new(index - 1, u64::from(index > 1));
     append.entries = [command(index, vec![0; bytes])].into();
     node.receive(Body::AppendEntries(append));
@@ -32,7 +32,7 @@ fn progress(node: &Node<Store>) -> (u64, u64) {
     let mut acknowledged = 0;
     for body in node.take_sent() {
         if let Body::AppendEntriesReply(reply) = body
-            && let AppendOutcome::Matched(index) = reply.outcome
+            && let AppendOutcome::Matched(Index(index)) = reply.outcome
         {
             acknowledged = acknowledged.max(index);
         }

@@ -7,7 +7,9 @@ use littleraft_core::Codec;
 use littleraft_core::message::{
     AppendEntries, Body, Content, Forward, InstallSnapshot, RequestHeader,
 };
-use littleraft_core::{Entry, EntryKind, LogId, Message, Rejection, SnapshotMeta, prefix_of};
+use littleraft_core::{
+    Entry, EntryKind, Index, LogId, Message, Rejection, SnapshotMeta, prefix_of,
+};
 
 use super::fixture::{Node, Store, TICK, TIMEOUT, heartbeat, outcome, snapshot_at};
 use crate::Pending;
@@ -84,8 +86,8 @@ impl Follower {
         let append = AppendEntries {
             header: RequestHeader::default(),
             prev_log: prev,
-            leader_commit: committed,
-            compact_to: 0,
+            leader_commit: Index(committed),
+            compact_to: Index::ZERO,
             time: 0,
             acknowledged: None,
             entries: entries.collect(),

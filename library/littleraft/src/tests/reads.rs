@@ -1,5 +1,6 @@
 //! Linearizable reads, and reads at an index.
 
+use littleraft_core::Index;
 use littleraft_core::message::Body;
 
 use super::fixture::{Cluster, Node, SECOND, TICK, heartbeat, id, outcome};
@@ -57,15 +58,15 @@ fn read_is_served_after_a_slow_read_index() {
     let mut node = <Node>::scripted(60 * SECOND);
     let pending = node.replica.read(|_| ());
     node.deliver(heartbeat());
-    let number = node.take_sent().into_iter().find_map(|body| match body {
-        Body::ReadIndex(number) => Some(number),
+    let round = node.take_sent().into_iter().find_map(|body| match body {
+        Body::ReadIndex(round) => Some(round),
         _ => None,
     });
     node.advance(4 * SECOND);
     assert!(!pending.is_ready());
     node.receive(Body::ReadIndexReply {
-        round: number.unwrap(),
-        index: 0,
+        round: round.unwrap(),
+        index: Index::ZERO,
     });
     assert_eq!(outcome(pending), Ok(()));
 }

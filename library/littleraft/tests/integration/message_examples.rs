@@ -11,16 +11,17 @@ use littleraft_core::message::{
     SnapshotOutcome, VoteKind,
 };
 use littleraft_core::{
-    Change, ChangeError, Codec, Entry, EntryKind, Instant, LogId, Member, MemberId, Membership,
-    Message, Proposal, Rejection, Replacement, ReplicaId, Role, SnapshotMeta, Timing,
+    Change, ChangeError, Codec, Entry, EntryKind, Index, Instant, LogId, Member, MemberId,
+    Membership, Message, Proposal, ReadRound, Rejection, Replacement, ReplicaId, Role, RpcId,
+    SnapshotMeta, Timing,
 };
 
 const ID: ReplicaId = ReplicaId(8);
 const POSITION: LogId = LogId { term: 9, index: 10 };
 const HEADER: RequestHeader = RequestHeader {
-    rpc_id: 11,
+    rpc_id: RpcId(11),
     sent_at: Instant::from_nanos(12),
-    read_round: 13,
+    read_round: ReadRound(13),
     timeout_estimate: Duration::from_nanos(14),
     transfer_allowance: Duration::from_nanos(17),
 };
@@ -100,17 +101,17 @@ fn elections() -> Vec<Body> {
         },
     ];
     for kind in [VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer] {
-        let number = 41;
+        let rpc_id = RpcId(41);
         let sent_at = Instant::from_nanos(42);
         bodies.push(Body::RequestVote(RequestVote {
-            rpc_id: number,
+            rpc_id,
             sent_at,
             timeout_estimate: Duration::from_nanos(43),
             kind,
             last_log: POSITION,
         }));
         bodies.push(Body::RequestVoteReply(RequestVoteReply {
-            rpc_id: number,
+            rpc_id,
             sent_at,
             kind,
             vote_granted: kind == VoteKind::PreVote,
@@ -145,16 +146,16 @@ fn replication() -> Vec<Body> {
     let append = AppendEntries {
         header: HEADER,
         prev_log: POSITION,
-        leader_commit: 53,
-        compact_to: 54,
+        leader_commit: Index(53),
+        compact_to: Index(54),
         entries: entries.collect(),
         time: 55,
-        acknowledged: Some(56),
+        acknowledged: Some(Index(56)),
     };
     let outcomes = [
-        AppendOutcome::Matched(57),
+        AppendOutcome::Matched(Index(57)),
         AppendOutcome::Rejected {
-            prev_log_index: 58,
+            prev_log_index: Index(58),
             hint: POSITION,
         },
         AppendOutcome::Heartbeat,
@@ -170,7 +171,7 @@ fn replication() -> Vec<Body> {
     });
     let heartbeat = Heartbeat {
         header: HEADER,
-        leader_commit: 61,
+        leader_commit: Index(61),
     };
     [
         &[Body::AppendEntries(append), Body::Heartbeat(heartbeat)][..],
@@ -233,10 +234,10 @@ fn requests() -> Vec<Body> {
             number: 87,
             proposal,
         }),
-        Body::ReadIndex(88),
+        Body::ReadIndex(ReadRound(88)),
         Body::ReadIndexReply {
-            round: 89,
-            index: 90,
+            round: ReadRound(89),
+            index: Index(90),
         },
         Body::Query(91, "92".into()),
         Body::QueryReply(93, Some("94".into())),

@@ -373,7 +373,7 @@ impl Cluster for Recording {
             numbers
                 .entry(message.to.replica)
                 .or_default()
-                .push(append.header.rpc_id);
+                .push(append.header.rpc_id.0);
         }
         self.link.send(to, message);
     }

@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use littleraft_core::message::{AppendEntries, Body, Content, InstallSnapshot, RequestHeader};
-use littleraft_core::{Entry, EntryKind, LogId, MemberId, Message, SnapshotMeta};
+use littleraft_core::{
+    Entry, EntryKind, Index, LogId, MemberId, Message, ReadRound, RpcId, SnapshotMeta,
+};
 use littleraft_net::{Handler, Listener, Options, Rejection, Tcp};
 use littleraft_test_support::Watchdog;
 
@@ -154,7 +156,7 @@ pub fn message(from: u64, to: u64, body: Body) -> Message {
 }
 
 pub fn read(from: u64, to: u64, number: u64) -> Message {
-    message(from, to, Body::ReadIndex(number))
+    message(from, to, Body::ReadIndex(ReadRound(number)))
 }
 
 pub fn append(from: u64, to: u64, number: u64, payload: Bytes) -> Message {
@@ -168,12 +170,12 @@ pub fn append(from: u64, to: u64, number: u64, payload: Bytes) -> Message {
     };
     let append = AppendEntries {
         header: RequestHeader {
-            rpc_id: number,
+            rpc_id: RpcId(number),
             ..RequestHeader::default()
         },
         prev_log: LogId::default(),
-        leader_commit: 0,
-        compact_to: 0,
+        leader_commit: Index::ZERO,
+        compact_to: Index::ZERO,
         time: 0,
         acknowledged: None,
         entries: [entry].into(),
@@ -195,8 +197,8 @@ pub fn chunk(from: u64, to: u64, offset: u64, data: Bytes) -> Message {
 
 pub fn number(message: &Message) -> u64 {
     match &message.body {
-        Body::ReadIndex(number) => *number,
-        Body::AppendEntries(append) => append.header.rpc_id,
+        Body::ReadIndex(round) => round.0,
+        Body::AppendEntries(append) => append.header.rpc_id.0,
         Body::InstallSnapshot(chunk) => chunk.offset,
         other => panic!("unexpected message: {other:?}"),
     }

@@ -7,7 +7,7 @@ use littleraft::membership::{Membership, ReplicaId};
 use littleraft::status::State;
 use littleraft::transport::Message;
 use littleraft_core::message::{AppendOutcome, Body, InstallSnapshot};
-use littleraft_core::{Entry, MemberId};
+use littleraft_core::{Entry, Index, MemberId};
 
 use super::quorum::has_quorum;
 use super::{ReplicaModel, Step};
@@ -75,7 +75,7 @@ impl Leading {
         {
             peer.received_at = now;
             peer.estimate = reply.request.timeout_estimate.as_nanos() as u64;
-            if let AppendOutcome::Matched(index) = reply.outcome {
+            if let AppendOutcome::Matched(Index(index)) = reply.outcome {
                 peer.matched = peer.matched.max(index);
             }
         }

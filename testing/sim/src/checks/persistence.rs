@@ -51,7 +51,7 @@ fn is_persisted(disk: &LogImage, message: &Message) -> bool {
         }
         Body::AppendEntriesReply(reply) => match reply.outcome {
             AppendOutcome::Matched(index) => {
-                disk.hard.current_term >= message.term && disk.last().index >= index
+                disk.hard.current_term >= message.term && disk.last().index >= index.0
             }
             AppendOutcome::Heartbeat => disk.hard.current_term >= message.term,
             AppendOutcome::Rejected { .. } => true,

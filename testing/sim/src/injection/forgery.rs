@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use littleraft_core::message::{Body, RequestVote, VoteKind};
-use littleraft_core::{Instant, LogId};
+use littleraft_core::{Instant, LogId, RpcId};
 
 use crate::events::SimEvent;
 use crate::state_machine::Simulated;
@@ -40,7 +40,7 @@ pub(super) fn forge(world: &mut World<'_, impl Simulated>, id: u64) {
         forged.body = Body::RequestVote(RequestVote {
             sent_at: Instant::ZERO,
             timeout_estimate: Duration::ZERO,
-            rpc_id: world.random.next(),
+            rpc_id: RpcId(world.random.next()),
             kind: world
                 .random
                 .pick(&[VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer]),

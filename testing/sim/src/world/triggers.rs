@@ -28,7 +28,7 @@ impl<M: Simulated> World<'_, M> {
     /// replies must not confirm later reads, because another leader may be elected in the meantime.
     pub(super) fn pause_in_round(&mut self, id: u64, sends: &[Message]) {
         let rounds = sends.iter().filter_map(|message| match &message.body {
-            Body::Heartbeat(heartbeat) => Some(heartbeat.header.read_round),
+            Body::Heartbeat(heartbeat) => Some(heartbeat.header.read_round.0),
             _ => None,
         });
         let round = rounds.max().unwrap_or(0);

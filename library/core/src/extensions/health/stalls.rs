@@ -6,7 +6,7 @@ use crate::extensions::health::could_take_over;
 use crate::extensions::timeouts::{STALL_TIMEOUTS, TIMEOUT_MAX};
 use crate::figure2::leader::{Peers, Progress, reached_by_quorum};
 use crate::figure2::server::Server;
-use crate::{Instant, MemberId, StepDown};
+use crate::{Index, Instant, MemberId, StepDown};
 
 /// The number of configured election timeouts after which a lagging disk counts as hung. The leader
 /// then steps down even without a successor, because its unsynced entries accumulate in memory.
@@ -18,7 +18,7 @@ pub(crate) struct StallDetector {
     /// The time at which the commit index last advanced or the log was last fully committed.
     pub(in crate::extensions) committed_at: Instant,
     /// A committed index that the leader's own disk has not synced yet, and when it was recorded.
-    pub(in crate::extensions) disk_lag: Option<(u64, Instant)>,
+    pub(in crate::extensions) disk_lag: Option<(Index, Instant)>,
 }
 
 impl StallDetector {
@@ -39,10 +39,10 @@ impl StallDetector {
         &mut self,
         server: &Server,
         peers: &Peers,
-        term_start: u64,
+        term_start: Index,
     ) -> Option<StepDown> {
         let now = server.now;
-        if server.commit_index == server.log.last().index {
+        if server.commit_index == server.log.last_index() {
             self.committed_at = now;
         }
         let advanced_at = quorum_advanced_at(server, peers, term_start);
@@ -83,7 +83,7 @@ impl FailedTerms {
         if !followers_form_quorum(server, peers) {
             return Duration::ZERO;
         }
-        let committed_term = server.log.term_at(server.commit_index).unwrap_or(0);
+        let committed_term = server.log.term_at(server.commit_index).unwrap_or_default();
         self.0 = (self.0 + 1).min(server.current_term - committed_term);
         let timeouts = peers.values().map(|peer| peer.link.timeout(server));
         let longest = timeouts.max().unwrap_or_default();
@@ -93,7 +93,7 @@ impl FailedTerms {
 
 /// Returns the time at which a quorum was last receiving data, or the current time if a quorum
 /// already has the next entry to commit.
-fn quorum_advanced_at(server: &Server, peers: &Peers, term_start: u64) -> Instant {
+fn quorum_advanced_at(server: &Server, peers: &Peers, term_start: Index) -> Instant {
     let now = server.now;
     // An entry from an earlier term cannot be committed on its own.
     let next = term_start.max(server.commit_index + 1);

@@ -191,7 +191,7 @@ impl LateEntries {
         let Body::AppendEntries(request) = &message.body else {
             return;
         };
-        if message.term >= server.current_term || self.has_raised {
+        if message.term() >= server.current_term || self.has_raised {
             return;
         }
         let bytes = request.entries.iter().map(Entry::bytes).sum();

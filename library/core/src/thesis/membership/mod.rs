@@ -26,7 +26,10 @@ use crate::extensions::timeouts::Link;
 use crate::figure2::leader::{Leader, Progress};
 use crate::figure2::server::{Server, ServerState};
 use crate::thesis::catch_up::has_caught_up;
-use crate::{Change, ChangeError, Codec, EntryKind, Membership, Now, Proposal, Raft, Rejection};
+use crate::{
+    Change, ChangeError, Codec, EntryKind, Index, Membership, Now, Proposal, ProposalNumber, Raft,
+    Rejection,
+};
 
 impl Raft {
     /// Starts a membership change whose outcome no caller waits for, such as the addition of a
@@ -39,7 +42,7 @@ impl Raft {
         self.observe_time(now);
         match &mut self.state {
             ServerState::Leader(leader) if !leader.transfer.is_active() => {
-                leader.change_membership(&mut self.server, 0, &[change])
+                leader.change_membership(&mut self.server, ProposalNumber::NONE, &[change])
             }
             ServerState::Leader(_) => Err(Rejection::Transferring),
             _ => Err(Rejection::NoLeader),
@@ -59,7 +62,7 @@ impl Leader {
     pub(crate) fn propose_changes(
         &mut self,
         server: &mut Server,
-        number: u64,
+        number: ProposalNumber,
         payload: Bytes,
     ) -> Result<(), Rejection> {
         let changes = Vec::<Change>::from_bytes(payload);
@@ -71,7 +74,7 @@ impl Leader {
     fn change_membership(
         &mut self,
         server: &mut Server,
-        number: u64,
+        number: ProposalNumber,
         changes: &[Change],
     ) -> Result<(), Rejection> {
         if !self.may_change_membership(server) {
@@ -89,7 +92,7 @@ impl Leader {
     fn begin_change(
         &mut self,
         server: &mut Server,
-        number: u64,
+        number: ProposalNumber,
         next: &Membership,
     ) -> Result<(), ChangeError> {
         if next.is_joint() {
@@ -103,13 +106,13 @@ impl Leader {
     pub(crate) fn append_membership(
         &mut self,
         server: &mut Server,
-        number: u64,
+        number: ProposalNumber,
         next: &Membership,
     ) {
-        let last = server.log.last().index;
+        let last = server.log.last_index();
         let now = server.now;
         let mut payload = next.to_bytes();
-        if last == 0 {
+        if last == Index::ZERO {
             // The initial state is part of the first entry, so no log can have commands without it.
             payload = [&payload[..], &server.config.initial_state].concat().into();
         }
@@ -143,7 +146,7 @@ impl Leader {
         let membership = server.membership();
         if membership.is_joint() {
             let next = membership.leave_joint();
-            self.append_membership(server, 0, &next);
+            self.append_membership(server, ProposalNumber::NONE, &next);
         }
     }
 
@@ -152,7 +155,10 @@ impl Leader {
     fn promote_members(&mut self, server: &mut Server) {
         self.end_replacement(server);
         let mut promotions = self.promotions(server).into_iter();
-        promotions.any(|changes| self.change_membership(server, 0, &changes).is_ok());
+        promotions.any(|changes| {
+            self.change_membership(server, ProposalNumber::NONE, &changes)
+                .is_ok()
+        });
     }
 
     /// Returns the promotion changes for each learner that is awaiting promotion and has caught up.
@@ -160,7 +166,7 @@ impl Leader {
         let membership = server.membership();
         let waiting = membership.members.iter().filter(|member| {
             member.promote_when_caught_up
-                && has_caught_up(server, &self.peers, member.member_id(), 0)
+                && has_caught_up(server, &self.peers, member.member_id(), Index::ZERO)
         });
         waiting
             .map(|learner| membership.promotion(learner.id))

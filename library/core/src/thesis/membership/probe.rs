@@ -13,13 +13,11 @@ use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
-use bytes::Bytes;
-
 use crate::extensions::witness;
 use crate::figure2::leader::{Leader, member_value};
 use crate::figure2::server::Server;
 use crate::thesis::catch_up::has_caught_up;
-use crate::{ChangeError, EntryKind, Instant, MemberId, Membership, Proposal};
+use crate::{ChangeError, Index, Instant, MemberId, Membership, Proposal, ProposalNumber};
 
 /// The probes of requested changes, by their new voters.
 #[derive(Clone, Debug, Default, Hash)]
@@ -31,7 +29,7 @@ pub(crate) struct Probes(pub(in crate::thesis) BTreeMap<Vec<MemberId>, Probe>);
 /// after a second one, so that it cannot admit a later request.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(in crate::thesis) struct Probe {
-    index: u64,
+    index: Index,
     /// When the probe was appended, or when a voter that it waits for last made progress.
     pub(in crate::thesis) progress_at: Instant,
 }
@@ -64,7 +62,7 @@ impl Leader {
         let probe = self.probes.0.remove(&voters);
         let is_in_contact = |id| id == server.config.id || self.lag(server, id).is_some();
         check_quorum(next, is_in_contact)?;
-        witness::check_successor(server, &self.peers, next, 0)?;
+        witness::check_successor(server, &self.peers, next, Index::ZERO)?;
         let mut probe = probe.unwrap_or_else(|| self.append_probe(server));
         let Err(error) = self.check_probe(server, next, probe) else {
             return Ok(());
@@ -86,7 +84,7 @@ impl Leader {
     pub(crate) fn continue_promotions(
         &mut self,
         server: &mut Server,
-        matched: RangeInclusive<u64>,
+        matched: RangeInclusive<Index>,
     ) {
         let mut probes = self.probes.0.values();
         let has_probe = probes.any(|probe| matched.contains(&probe.index));
@@ -99,7 +97,7 @@ impl Leader {
         &self,
         server: &Server,
         next: &Membership,
-        required: u64,
+        required: Index,
     ) -> Result<(), ChangeError> {
         let mut new_voters = next
             .voting_ids()
@@ -111,9 +109,9 @@ impl Leader {
     }
 
     fn append_probe(&mut self, server: &mut Server) -> Probe {
-        self.append(server, 0, Proposal::new(EntryKind::Noop, 0, Bytes::new()));
+        self.append(server, ProposalNumber::NONE, Proposal::noop());
         Probe {
-            index: server.log.last().index,
+            index: server.log.last_index(),
             progress_at: server.now,
         }
     }
@@ -136,7 +134,7 @@ impl Leader {
     fn lag(&self, server: &Server, id: MemberId) -> Option<u64> {
         let peer = self.peers.get(&id);
         let peer = peer.filter(|peer| peer.link.is_in_contact(server))?;
-        Some(server.log.last().index - peer.match_index)
+        Some(server.log.last_index() - peer.match_index)
     }
 }
 

@@ -37,7 +37,7 @@ impl Raft {
     /// Handles the notification of a replica whose last committed entry is `committed`, unless that
     /// entry may precede this replica's addition.
     pub(crate) fn handle_removed(&mut self, committed: LogId, is_replaced: bool) {
-        let is_outdated = committed.index < self.server.log.membership_index()
+        let is_outdated = committed.index() < self.server.log.membership_index()
             || committed < self.lost_data.lost_up_to();
         if is_outdated || self.is_removed {
             return;

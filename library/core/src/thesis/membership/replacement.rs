@@ -15,7 +15,7 @@
 use crate::figure2::leader::Leader;
 use crate::figure2::server::Server;
 use crate::thesis::catch_up::has_caught_up;
-use crate::{Change, ChangeError, MemberId, Replacement};
+use crate::{Change, ChangeError, MemberId, ProposalNumber, Replacement};
 
 impl Leader {
     /// Checks that no claimed replica id belongs to a data directory that is in contact.
@@ -65,7 +65,10 @@ impl Leader {
             let mut next = membership.next_version();
             next.members[offset].replacement = replacement;
             let next = membership.step_toward(next);
-            if self.begin_change(server, 0, &next).is_ok() {
+            if self
+                .begin_change(server, ProposalNumber::NONE, &next)
+                .is_ok()
+            {
                 return;
             }
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use littleraft_core::message::{Body, RequestVote, VoteKind};
 use littleraft_core::{
-    Change, Input, Instant, LogId, MemberId, Rejection, Replacement, ReplicaId, Role,
+    Change, Input, Instant, LogId, MemberId, Rejection, Replacement, ReplicaId, Role, RpcId,
 };
 
 use super::replica::{MS, Replica, from, members, members_of, pre_vote, replaced};
@@ -18,7 +18,7 @@ fn message_with_own_id_is_ignored() {
 fn two_directories_do_not_share_a_vote() {
     let recipient_of_vote = |voter: &mut Replica, directory_id| {
         let request = RequestVote {
-            rpc_id: 1,
+            rpc_id: RpcId(1),
             kind: VoteKind::Vote,
             last_log: LogId::new(100, 1),
             sent_at: Instant::ZERO,

@@ -5,14 +5,14 @@ use std::time::Duration;
 use littleraft_core::message::{
     AppendEntries, AppendEntriesReply, AppendOutcome, Body, RequestHeader,
 };
-use littleraft_core::{Input, Instant, LogId, RaftEvent};
+use littleraft_core::{Index, Input, Instant, LogId, RaftEvent, ReadRound, RpcId};
 
 use super::replica::{Replica, empty_append, from, members};
 use crate::peer::member_id;
 
 fn acknowledged(acknowledged: Option<u64>) -> Body {
     Body::AppendEntries(AppendEntries {
-        acknowledged,
+        acknowledged: acknowledged.map(Index),
         ..empty_append()
     })
 }
@@ -56,8 +56,8 @@ fn leader_does_not_lower_the_position_of_the_join() {
     let mut replica = Replica::with(members(3), |_, state| state.lost_up_to = joined_at);
     for (acknowledged, committed) in [(None, 8), (Some(4), 9)] {
         let append = AppendEntries {
-            acknowledged,
-            leader_commit: committed,
+            acknowledged: acknowledged.map(Index),
+            leader_commit: Index(committed),
             ..empty_append()
         };
         replica.receive(from(2, Body::AppendEntries(append)));
@@ -91,9 +91,9 @@ fn only_a_rejection_after_the_match_lowers_the_match_index() {
     for (sent, resends) in [(matched_at, false), (matched_at + 1, true)] {
         let reply = AppendEntriesReply {
             request: RequestHeader {
-                rpc_id: 1_000,
+                rpc_id: RpcId(1_000),
                 sent_at: Instant::from_nanos(sent),
-                read_round: 0,
+                read_round: ReadRound(0),
                 timeout_estimate: Duration::ZERO,
                 transfer_allowance: Duration::ZERO,
             },
@@ -101,7 +101,7 @@ fn only_a_rejection_after_the_match_lowers_the_match_index() {
             is_eligible_to_lead: true,
             is_slow: false,
             outcome: AppendOutcome::Rejected {
-                prev_log_index: 1,
+                prev_log_index: Index(1),
                 hint: LogId::default(),
             },
         };

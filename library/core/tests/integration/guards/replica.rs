@@ -8,8 +8,8 @@ use littleraft_core::message::{
     RequestVoteReply, VoteKind,
 };
 use littleraft_core::{
-    Codec, Config, Entry, EntryKind, HardState, Input, Instant, LogId, Membership, Message, Now,
-    Proposal, Raft, RaftEvent, ReplicaId, Restored, SnapshotMeta, State,
+    Codec, Config, Entry, EntryKind, HardState, Index, Input, Instant, LogId, Membership, Message,
+    Now, Proposal, Raft, RaftEvent, ReplicaId, Restored, RpcId, SnapshotMeta, State,
 };
 
 use crate::peer::{config, message, voters};
@@ -42,7 +42,7 @@ pub fn from(id: u64, body: Body) -> Message {
 
 pub fn pre_vote(id: u64) -> Message {
     let request = RequestVote {
-        rpc_id: 1,
+        rpc_id: RpcId(1),
         kind: VoteKind::PreVote,
         last_log: LogId::new(100, 1),
         sent_at: Instant::ZERO,
@@ -55,8 +55,8 @@ pub fn empty_append() -> AppendEntries {
     AppendEntries {
         header: RequestHeader::default(),
         prev_log: LogId::default(),
-        leader_commit: 0,
-        compact_to: 0,
+        leader_commit: Index::ZERO,
+        compact_to: Index::ZERO,
         time: 0,
         acknowledged: None,
         entries: [].into(),
@@ -164,7 +164,7 @@ impl Replica {
         };
         let append = AppendEntries {
             prev_log: prev,
-            leader_commit: committed,
+            leader_commit: Index(committed),
             entries: [entry].into(),
             ..empty_append()
         };
@@ -192,13 +192,13 @@ impl Replica {
         let mut pending = self.time_out().messages;
         while let Some(message) = pending.pop() {
             if let Body::RequestVote(RequestVote {
-                rpc_id: number,
+                rpc_id: RpcId(number),
                 kind,
                 ..
             }) = message.body
             {
                 let reply = RequestVoteReply {
-                    rpc_id: number,
+                    rpc_id: RpcId(number),
                     kind,
                     vote_granted: true,
                     sent_at: Instant::ZERO,
@@ -227,7 +227,7 @@ impl Replica {
             promise: Duration::from_nanos(promise),
             is_eligible_to_lead: true,
             is_slow: false,
-            outcome: AppendOutcome::Matched(self.raft.last().index),
+            outcome: AppendOutcome::Matched(Index(self.raft.last().index)),
         };
         self.receive(from(id, Body::AppendEntriesReply(reply)));
     }
