@@ -13,10 +13,10 @@ use littleraft_scenario::Run;
 
 #[test]
 fn scenarios_match_their_transcripts() {
-    let wanted = env::var("SCENARIO").unwrap_or_default();
+    let filter = env::var("SCENARIO").unwrap_or_default();
     let mut paths = scenarios();
-    paths.retain(|path| path.to_string_lossy().contains(&wanted));
-    assert!(!paths.is_empty(), "no scenario matches {wanted:?}");
+    paths.retain(|path| path.to_string_lossy().contains(&filter));
+    assert!(!paths.is_empty(), "no scenario matches {filter:?}");
     let failures: Vec<String> = paths.iter().filter_map(|path| failure(path)).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

@@ -16,13 +16,13 @@ pub enum Action {
     /// The oldest message on a link arrives.
     Deliver(Envelope),
     /// The oldest message on a link is delayed, and later messages overtake it.
-    HoldUp(Envelope),
+    Delay(Envelope),
     /// A delayed message arrives. A delayed message that never arrives models a lost message.
-    Straggle(Envelope),
+    DeliverDelayed(Envelope),
     /// The oldest message on a link arrives, and a copy of it is delayed.
     Duplicate(Envelope),
     /// The oldest pending write becomes durable, and the replica is notified.
-    Flush(ReplicaId),
+    Sync(ReplicaId),
     /// A replica crashes and restarts, losing all unsynced writes.
     Crash(ReplicaId),
     /// A host loses its disk. It restarts with a new data directory, and waits to be accepted.

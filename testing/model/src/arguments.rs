@@ -65,12 +65,12 @@ impl Arguments {
     pub(crate) fn clusters(&self) -> Vec<Cluster> {
         let settings = Setting::ALL.into_iter();
         let settings =
-            settings.filter(|setting| self.setting.is_none_or(|wanted| wanted == *setting));
+            settings.filter(|setting| self.setting.is_none_or(|selected| selected == *setting));
         let all = settings.flat_map(|setting| {
             let all = self.bounds_of(setting).into_iter();
             all.map(move |bounds| Cluster {
                 setting,
-                bounds: self.narrowed(bounds),
+                bounds: self.with_overrides(bounds),
             })
         });
         all.collect()
@@ -84,7 +84,7 @@ impl Arguments {
         }
     }
 
-    fn narrowed(&self, bounds: Bounds) -> Bounds {
+    fn with_overrides(&self, bounds: Bounds) -> Bounds {
         Bounds {
             timeouts: self.timeouts.unwrap_or(bounds.timeouts),
             heartbeats: self.heartbeats.unwrap_or(bounds.heartbeats),
@@ -105,7 +105,7 @@ impl Arguments {
         self.threads.unwrap_or(cores).max(1)
     }
 
-    pub(crate) fn limit(&self) -> Duration {
+    pub(crate) fn timeout(&self) -> Duration {
         Duration::from_secs(self.seconds)
     }
 }

@@ -7,7 +7,7 @@ use littleraft_core::{
 /// The contents of the log on disk.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Disk {
-    hard: HardState,
+    hard_state: HardState,
     /// The last entry before the log (index 0 if there is none), and the membership at that
     /// position.
     pub(crate) base: SnapshotMeta,
@@ -17,7 +17,7 @@ pub(crate) struct Disk {
 impl Disk {
     pub(crate) fn new(initial_members: Membership) -> Self {
         Self {
-            hard: HardState::default(),
+            hard_state: HardState::default(),
             base: SnapshotMeta {
                 membership: initial_members,
                 ..SnapshotMeta::default()
@@ -29,25 +29,25 @@ impl Disk {
     /// Returns the disk of a replica that has just been accepted at a committed position.
     pub(crate) fn accepted(committed: &SnapshotMeta) -> Self {
         let mut disk = Self::new(committed.membership.clone());
-        disk.hard.lost_up_to = Some(committed.position);
+        disk.hard_state.lost_up_to = Some(committed.position);
         disk
     }
 
-    pub(crate) fn keep(&mut self, write: &Write) {
-        self.hard = write.hard_state;
+    pub(crate) fn persist(&mut self, write: &Write) {
+        self.hard_state = write.hard_state;
         if let Some(base) = &write.base {
-            self.begin_at(base);
+            self.compact_to(base);
         }
         if let Some(first) = write.entries.first() {
-            let kept = first.position.index - self.base.position.index - 1;
-            self.entries.truncate(kept as usize);
+            let retained = first.position.index - self.base.position.index - 1;
+            self.entries.truncate(retained as usize);
             self.entries.extend(write.entries.iter().cloned());
         }
     }
 
     /// Compacts the log up to the snapshot described by `base`. Later entries are kept only if the
     /// log contains the snapshot's last entry.
-    fn begin_at(&mut self, base: &SnapshotMeta) {
+    fn compact_to(&mut self, base: &SnapshotMeta) {
         let dropped = base.position.index - self.base.position.index;
         if self.holds(base.position) {
             drop(self.entries.drain(..dropped as usize))
@@ -59,16 +59,16 @@ impl Disk {
 
     /// Resets the log to a snapshot's position if the log does not contain that position. A real
     /// replica does the same when it restarts.
-    pub(crate) fn reach(&mut self, base: &SnapshotMeta) {
+    pub(crate) fn reconcile(&mut self, base: &SnapshotMeta) {
         if self.holds(base.position) {
             return;
         }
-        self.begin_at(base);
-        if base.position.term > self.hard.current_term {
-            self.hard.current_term = base.position.term;
-            self.hard.voted_for = None;
+        self.compact_to(base);
+        if base.position.term > self.hard_state.current_term {
+            self.hard_state.current_term = base.position.term;
+            self.hard_state.voted_for = None;
         }
-        self.hard.commit_index = base.position.index;
+        self.hard_state.commit_index = base.position.index;
     }
 
     pub(crate) fn last(&self) -> LogId {
@@ -77,8 +77,8 @@ impl Disk {
     }
 
     pub(crate) fn entry(&self, index: u64) -> Option<&Entry> {
-        let place = index.checked_sub(self.base.position.index + 1)?;
-        self.entries.get(place as usize)
+        let offset = index.checked_sub(self.base.position.index + 1)?;
+        self.entries.get(offset as usize)
     }
 
     /// Returns whether the log contains the entry at this position. Compacted entries count as
@@ -88,8 +88,8 @@ impl Disk {
         if position.index <= base.index {
             return position.index < base.index || position == base;
         }
-        let there = self.entry(position.index).map(|entry| entry.position);
-        there == Some(position)
+        let stored = self.entry(position.index).map(|entry| entry.position);
+        stored == Some(position)
     }
 
     /// Returns the membership in effect, which is the newest one in the log.
@@ -104,7 +104,7 @@ impl Disk {
         terms.retain(|position| position.term > self.base.position.term);
         let is_membership = |entry: &&Entry| entry.kind == EntryKind::Membership;
         Restored {
-            hard_state: self.hard,
+            hard_state: self.hard_state,
             base: self.base.clone(),
             terms,
             last: self.last().index,

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use littleraft_core::{Entry, EntryKind, LogId, MemberId, Raft, ReplicaId, SnapshotMeta, State};
 
 use crate::disk::Disk;
-use crate::machine::Machine;
 use crate::quorum::{has_quorum, is_voter};
 use crate::reads::Reads;
 use crate::replica::{Effects, Replica};
+use crate::state_machine::StateMachine;
 
 /// A violated invariant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -61,7 +61,7 @@ pub(crate) fn ensure(holds: bool, otherwise: Invariant) -> Result<(), Invariant>
 struct Commit {
     entry: Entry,
     /// The lowest term in which any replica marked the entry as committed.
-    known_in: u64,
+    committed_in: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -95,19 +95,19 @@ impl History {
 
     /// Resets the progress of a replica that crashed. The replica restarts from its snapshot at
     /// index `saved`.
-    pub(crate) fn crashed(&mut self, id: ReplicaId, saved: u64) {
+    pub(crate) fn record_crash(&mut self, id: ReplicaId, saved: u64) {
         self.progress.insert(id, (saved, 0));
-        self.reads.crashed(id);
+        self.reads.record_crash(id);
     }
 
     /// Records that a client requested a read.
-    pub(crate) fn read(&mut self, ticket: u64, at: ReplicaId) {
+    pub(crate) fn record_read(&mut self, ticket: u64, at: ReplicaId) {
         self.reads
-            .requested(ticket, at, self.committed.len() as u64);
+            .record_request(ticket, at, self.committed.len() as u64);
     }
 
     /// Checks all invariants after a step of `replica`.
-    pub(crate) fn stepped<'a>(
+    pub(crate) fn check_step<'a>(
         &mut self,
         replica: &Replica,
         all: impl Iterator<Item = &'a Replica> + Clone,
@@ -116,111 +116,118 @@ impl History {
         let raft = &replica.raft;
         let others = all.clone().filter(|other| other.id() != replica.id());
         for other in others {
-            logs_match(&replica.logical, &other.logical)?;
+            check_log_matching(&replica.with_pending, &other.with_pending)?;
         }
-        self.leads(replica)?;
+        self.check_leader(replica)?;
         let disks = all.flat_map(Replica::disks);
-        for position in self.commits(replica)? {
-            is_durable(position, raft, disks.clone())?;
+        for position in self.check_commits(replica)? {
+            check_durable(position, raft, disks.clone())?;
             for (id, disk) in disks.clone().filter(|(_, disk)| !disk.holds(position)) {
                 let is_safe = !is_electable(disk, id, disks.clone());
                 ensure(is_safe, Invariant::LeaderCompleteness)?;
             }
         }
-        self.begins(replica)?;
-        self.installs(replica.id(), effects.installed.as_ref())?;
-        self.applies(replica.id(), &effects.applied)?;
+        self.check_base(replica)?;
+        self.check_install(replica.id(), effects.installed.as_ref())?;
+        self.check_applied(replica.id(), &effects.applied)?;
         let committed = self.committed.len() as u64;
-        self.reads.answered(replica, &effects.reads, committed)
+        self.reads.check_results(replica, &effects.reads, committed)
     }
 
-    fn leads(&mut self, replica: &Replica) -> Result<(), Invariant> {
+    fn check_leader(&mut self, replica: &Replica) -> Result<(), Invariant> {
         let raft = &replica.raft;
         if raft.state() != State::Leader {
             return Ok(());
         }
-        let us = (replica.id(), raft.config().process);
-        let known = *self.leaders.entry(raft.term()).or_insert(us);
-        ensure(known == us, Invariant::ElectionSafety)?;
+        let leader = (replica.id(), raft.config().process);
+        let first = *self.leaders.entry(raft.term()).or_insert(leader);
+        ensure(first == leader, Invariant::ElectionSafety)?;
         let earlier = self
             .committed
             .iter()
-            .filter(|commit| commit.known_in < raft.term());
+            .filter(|commit| commit.committed_in < raft.term());
         let mut earlier = earlier.map(|commit| commit.entry.position);
-        let begins_at = raft.base().index;
+        let base_index = raft.base().index;
         let has = |position: LogId| {
-            position.index < begins_at || raft.term_at(position.index) == Some(position.term)
+            position.index < base_index || raft.term_at(position.index) == Some(position.term)
         };
         ensure(earlier.all(has), Invariant::LeaderCompleteness)
     }
 
     /// Returns the positions of the entries that this replica is the first to commit.
-    fn commits(&mut self, replica: &Replica) -> Result<Vec<LogId>, Invariant> {
+    fn check_commits(&mut self, replica: &Replica) -> Result<Vec<LogId>, Invariant> {
         let raft = &replica.raft;
         let (_, seen) = self.progress.entry(replica.id()).or_default();
         ensure(raft.commit_index() >= *seen, Invariant::Committed)?;
         let before = std::mem::replace(seen, raft.commit_index());
         let mut new = Vec::new();
         for index in before + 1..=raft.commit_index() {
-            // `begins` checks the start of the log.
+            // `check_base` checks the start of the log.
             if index <= raft.base().index && index <= self.committed.len() as u64 {
                 continue;
             }
             let term = raft.term_at(index);
-            let entry = replica.logical.entry(index).ok_or(Invariant::Committed)?;
+            let entry = replica
+                .with_pending
+                .entry(index)
+                .ok_or(Invariant::Committed)?;
             ensure(term == Some(entry.position.term), Invariant::Committed)?;
-            let Some(known) = self.committed.get_mut(index as usize - 1) else {
+            let Some(commit) = self.committed.get_mut(index as usize - 1) else {
                 self.committed.push(Commit {
                     entry: entry.clone(),
-                    known_in: raft.term(),
+                    committed_in: raft.term(),
                 });
                 new.push(entry.position);
                 continue;
             };
-            known.known_in = known.known_in.min(raft.term());
-            ensure(known.entry == *entry, Invariant::Committed)?;
+            commit.committed_in = commit.committed_in.min(raft.term());
+            ensure(commit.entry == *entry, Invariant::Committed)?;
         }
         Ok(new)
     }
 
     /// Checks that the log's base is a committed entry, and that the base has the membership that
     /// was in effect at that position.
-    fn begins(&self, replica: &Replica) -> Result<(), Invariant> {
-        let base = &replica.logical.base;
+    fn check_base(&self, replica: &Replica) -> Result<(), Invariant> {
+        let base = &replica.with_pending.base;
         match base.position.index {
             0 => Ok(()),
-            _ => self.is_committed(base),
+            _ => self.check_snapshot(base),
         }
     }
 
-    fn is_committed(&self, base: &SnapshotMeta) -> Result<(), Invariant> {
-        let upto = self.committed.get(..base.position.index as usize);
-        let upto = upto.ok_or(Invariant::Snapshots)?;
-        let last = upto.last().map(|commit| commit.entry.position);
+    fn check_snapshot(&self, base: &SnapshotMeta) -> Result<(), Invariant> {
+        let prefix = self.committed.get(..base.position.index as usize);
+        let prefix = prefix.ok_or(Invariant::Snapshots)?;
+        let last = prefix.last().map(|commit| commit.entry.position);
         ensure(last == Some(base.position), Invariant::Snapshots)?;
-        let mut memberships = upto.iter().rev();
+        let mut memberships = prefix.iter().rev();
         let newest = memberships.find_map(|commit| commit.entry.membership());
         let is_same = newest.is_none_or(|newest| newest == base.membership);
         ensure(is_same, Invariant::Snapshots)
     }
 
     /// Checks that an installed snapshot contains exactly the committed entries up to its index.
-    fn installs(&mut self, id: ReplicaId, installed: Option<&Machine>) -> Result<(), Invariant> {
+    fn check_install(
+        &mut self,
+        id: ReplicaId,
+        installed: Option<&StateMachine>,
+    ) -> Result<(), Invariant> {
         let Some(installed) = installed else {
             return Ok(());
         };
-        self.is_committed(&installed.at)?;
-        let index = installed.at.position.index;
-        let mut expected = Machine::new(installed.at.membership.clone());
-        let upto = self.committed.iter().take(index as usize);
-        upto.for_each(|commit| expected.apply(&commit.entry));
+        self.check_snapshot(&installed.meta)?;
+        let index = installed.meta.position.index;
+        let mut expected = StateMachine::new(installed.meta.membership.clone());
+        let prefix = self.committed.iter().take(index as usize);
+        prefix.for_each(|commit| expected.apply(&commit.entry));
         ensure(expected.digest == installed.digest, Invariant::Snapshots)?;
         self.has_installed = true;
         self.progress.entry(id).or_default().0 = index;
         Ok(())
     }
 
-    fn applies(&mut self, id: ReplicaId, entries: &[Entry]) -> Result<(), Invariant> {
+    fn check_applied(&mut self, id: ReplicaId, entries: &[Entry]) -> Result<(), Invariant> {
         let (applied, _) = self.progress.entry(id).or_default();
         for entry in entries {
             *applied += 1;
@@ -232,7 +239,7 @@ impl History {
     }
 }
 
-fn logs_match(one: &Disk, other: &Disk) -> Result<(), Invariant> {
+fn check_log_matching(one: &Disk, other: &Disk) -> Result<(), Invariant> {
     let first = one.base.position.index.max(other.base.position.index) + 1;
     let last = one.last().index.min(other.last().index);
     let both = (first..=last).filter_map(|index| Some((one.entry(index)?, other.entry(index)?)));
@@ -249,15 +256,15 @@ fn logs_match(one: &Disk, other: &Disk) -> Result<(), Invariant> {
 
 /// Checks that the entry is on the disks of a majority of the voters, using the membership of the
 /// replica that first committed it. A joint configuration requires both majorities.
-fn is_durable<'a>(
+fn check_durable<'a>(
     position: LogId,
     raft: &Raft,
     disks: impl Iterator<Item = (MemberId, &'a Disk)>,
 ) -> Result<(), Invariant> {
     let holders = disks.filter(|(_, disk)| disk.holds(position));
     let holders: Vec<MemberId> = holders.map(|(id, _)| id).collect();
-    let is_held = has_quorum(raft.membership(), |id| holders.contains(&id));
-    ensure(is_held, Invariant::Durability)
+    let has_majority = has_quorum(raft.membership(), |id| holders.contains(&id));
+    ensure(has_majority, Invariant::Durability)
 }
 
 /// Returns whether this replica could win an election given the logs on disk, according to its own

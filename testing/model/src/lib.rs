@@ -9,7 +9,6 @@ mod bounds;
 mod disk;
 mod envelope;
 mod invariants;
-mod machine;
 mod model;
 mod properties;
 mod quorum;
@@ -17,6 +16,7 @@ mod reads;
 mod replica;
 mod search;
 mod state;
+mod state_machine;
 
 pub use action::Action;
 pub use bounds::{Bounds, Setting};

@@ -20,18 +20,18 @@ fn main() -> ExitCode {
 /// Explores all settings until an invariant is violated. Returns whether all invariants hold and,
 /// with `--coverage`, all expected situations were reached.
 fn explore(arguments: &Arguments) -> bool {
-    print::head();
-    let mut is_well = true;
+    print::header();
+    let mut is_complete = true;
     let mut missed = must_be_reached();
     for cluster in arguments.clusters() {
-        let found = search(cluster.clone(), arguments.threads(), arguments.limit());
-        print::row(&cluster, &found);
-        if found.broken.is_some() {
+        let result = search(cluster.clone(), arguments.threads(), arguments.timeout());
+        print::row(&cluster, &result);
+        if result.violation.is_some() {
             return false;
         }
-        is_well &= found.is_complete;
-        missed.retain(|name| !found.reached.contains(name));
+        is_complete &= result.is_complete;
+        missed.retain(|name| !result.reached.contains(name));
     }
     print::missed(&missed);
-    is_well && (missed.is_empty() || !arguments.coverage)
+    is_complete && (missed.is_empty() || !arguments.coverage)
 }

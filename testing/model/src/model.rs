@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use littleraft_core::{Input, Proposal, ReplicaId, State as Part};
+use littleraft_core::{Input, Proposal, ReplicaId, State as ServerState};
 use stateright::{Model, Property};
 
 use crate::action::Action;
@@ -27,7 +27,7 @@ pub struct Cluster {
 const IDS: [ReplicaId; 3] = [ReplicaId(1), ReplicaId(2), ReplicaId(3)];
 
 impl Cluster {
-    fn started(&self) -> State {
+    fn initial_state(&self) -> State {
         let initial_members = self.setting.initial_members();
         let replicas = IDS.map(|id| {
             let replica = Replica::new(
@@ -42,22 +42,22 @@ impl Cluster {
         State {
             now: 0,
             replicas,
-            letters: Vec::new(),
-            stragglers: Vec::new(),
-            known: Arc::new(History::default()),
-            left: Bounds {
+            in_transit: Vec::new(),
+            delayed: Vec::new(),
+            history: Arc::new(History::default()),
+            budget: Bounds {
                 timeouts: u8::MAX,
                 heartbeats: u8::MAX,
                 proposals: u8::MAX,
                 ..self.bounds
             },
-            broken: None,
+            violation: None,
         }
     }
 
     /// Returns the state that results from electing replica 1 and delivering all messages.
-    fn elected(&self) -> State {
-        let mut state = self.started();
+    fn after_election(&self) -> State {
+        let mut state = self.initial_state();
         let one = IDS[0];
         for _ in 0..2 {
             state = self.after(&state, Action::Timeout(one));
@@ -67,7 +67,7 @@ impl Cluster {
         }
         assert_eq!(
             state.replica(one).raft.state(),
-            Part::Leader,
+            ServerState::Leader,
             "replica 1 should be elected"
         );
         state
@@ -76,19 +76,19 @@ impl Cluster {
     /// Returns the state in which replica 1 is partitioned and has two entries that no other
     /// replica has. Replicas 2 and 3 have elected replica 2, and both have the first entry of the
     /// new term.
-    fn replaced(&self) -> State {
+    fn after_failover(&self) -> State {
         let [one, two, three] = IDS;
-        let mut state = self.elected();
+        let mut state = self.after_election();
         for _ in 0..2 {
             state = self.after(&state, Action::Propose(one));
-            state = self.after(&state, Action::Flush(one));
+            state = self.after(&state, Action::Sync(one));
         }
-        while state.replica(two).raft.state() != Part::Leader {
+        while state.replica(two).raft.state() != ServerState::Leader {
             state = self.after(&state, Action::Timeout(two));
-            state.cut_off(one);
+            state.partition(one);
             while let Some(next) = self.settle_once(&state) {
                 state = next;
-                state.cut_off(one);
+                state.partition(one);
             }
         }
         let [two, three] = [two, three].map(|id| &state.replica(id).raft);
@@ -102,11 +102,12 @@ impl Cluster {
     }
 
     /// Returns the state after the first attempt at each change, which only appends its probe.
-    fn probed(&self) -> State {
-        let mut state = self.elected();
-        (state.left.proposals, state.left.changes) = (0, u8::MAX);
-        for which in 0..self.setting.changes().len() {
-            state = self.after(&state, Action::Change(IDS[0], which));
+    fn after_probes(&self) -> State {
+        let mut state = self.after_election();
+        state.budget.proposals = 0;
+        state.budget.changes = u8::MAX;
+        for change in 0..self.setting.changes().len() {
+            state = self.after(&state, Action::Change(IDS[0], change));
         }
         while let Some(next) = self.settle_once(&state) {
             state = next;
@@ -115,30 +116,30 @@ impl Cluster {
     }
 
     /// Returns the initial state of [`Setting::Directories`].
-    fn competing(&self) -> State {
-        let mut state = self.started();
+    fn with_two_candidates(&self) -> State {
+        let mut state = self.initial_state();
         for id in &IDS[1..] {
             state = self.after(&state, Action::Timeout(*id));
-            while let Some(letter) = state.letters.first().cloned() {
-                state = self.after(&state, Action::Deliver(letter));
+            while let Some(envelope) = state.in_transit.first().cloned() {
+                state = self.after(&state, Action::Deliver(envelope));
             }
-            assert_eq!(state.replica(*id).raft.state(), Part::Candidate);
+            assert_eq!(state.replica(*id).raft.state(), ServerState::Candidate);
         }
         state
     }
 
     /// Returns the initial states of [`Setting::Wiped`].
-    fn replacement(&self) -> Vec<State> {
+    fn replacement_stages(&self) -> Vec<State> {
         let [one, two, three] = IDS;
-        let mut state = self.after(&self.elected(), Action::Propose(one));
-        while !state.known.has_command() {
-            let is_for_two = |action: &Action| matches!(action, Action::Deliver(letter) if letter.link().1 == two);
-            let next = flushes(&state)
+        let mut state = self.after(&self.after_election(), Action::Propose(one));
+        while !state.history.has_command() {
+            let is_for_two = |action: &Action| matches!(action, Action::Deliver(envelope) if envelope.link().1 == two);
+            let next = syncs(&state)
                 .chain(deliveries(&state))
                 .find(|action| !is_for_two(action));
             state = self.after(&state, next.expect("command should be committed"));
         }
-        state.left.wipes = 1;
+        state.budget.wipes = 1;
         state = self.after(&state, Action::Wipe(three));
         let mut stages = Vec::new();
         loop {
@@ -146,7 +147,7 @@ impl Cluster {
             while let Some(next) = self.settle_once(&state) {
                 state = next;
             }
-            if state.broken.is_some() {
+            if state.violation.is_some() {
                 // The search reports the violation.
                 return stages;
             }
@@ -162,15 +163,15 @@ impl Cluster {
     /// Returns the state after the next delivery, sync or join step that has an effect, or `None` if
     /// there is none.
     fn settle_once(&self, state: &State) -> Option<State> {
-        if state.broken.is_some() {
+        if state.violation.is_some() {
             return None;
         }
-        let mut actions = deliveries(state).chain(flushes(state)).chain(joins(state));
-        actions.find_map(|action| self.happens(state, &action))
+        let mut actions = deliveries(state).chain(syncs(state)).chain(joins(state));
+        actions.find_map(|action| self.try_action(state, &action))
     }
 
     fn after(&self, state: &State, action: Action) -> State {
-        self.happens(state, &action)
+        self.try_action(state, &action)
             .expect("action should change the state")
     }
 
@@ -188,70 +189,70 @@ impl Cluster {
 
     fn may_time_out(&self, state: &State, id: ReplicaId) -> bool {
         let raft = &state.replica(id).raft;
-        let left = match raft.state() {
-            Part::Leader => state.left.heartbeats,
-            _ => state.left.timeouts,
+        let budget = match raft.state() {
+            ServerState::Leader => state.budget.heartbeats,
+            _ => state.budget.timeouts,
         };
         // The three replicas are interchangeable before the first election, so it is sufficient to
         // explore the case in which replica 1 times out first.
         let is_first = state.now == 0 && self.setting == Setting::Elections;
-        left > 0 && raft.deadline().is_some() && !(is_first && id != IDS[0])
+        budget > 0 && raft.deadline().is_some() && !(is_first && id != IDS[0])
     }
 
-    fn happens(&self, state: &State, action: &Action) -> Option<State> {
+    fn try_action(&self, state: &State, action: &Action) -> Option<State> {
         let mut next = state.clone();
-        let stepped = catch_unwind(AssertUnwindSafe(|| self.take(&mut next, action)));
-        match stepped {
-            Ok(Some(())) => next.tidy(),
+        let result = catch_unwind(AssertUnwindSafe(|| self.apply_action(&mut next, action)));
+        match result {
+            Ok(Some(())) => next.normalize(),
             Ok(None) => return None,
-            Err(_) => next.broken = Some(Invariant::Panic),
+            Err(_) => next.violation = Some(Invariant::Panic),
         }
         Some(next)
     }
 
     /// Applies an event. Returns `None` if the event changes nothing.
-    fn take(&self, state: &mut State, action: &Action) -> Option<()> {
+    fn apply_action(&self, state: &mut State, action: &Action) -> Option<()> {
         match action {
-            Action::Deliver(letter) => {
-                state.take_off(letter);
-                state.arrive(letter);
+            Action::Deliver(envelope) => {
+                state.dequeue(envelope);
+                state.deliver(envelope);
             }
-            Action::HoldUp(letter) => {
-                state.left.stragglers -= 1;
-                state.take_off(letter);
-                state.stragglers.push(letter.clone());
+            Action::Delay(envelope) => {
+                state.budget.stragglers -= 1;
+                state.dequeue(envelope);
+                state.delayed.push(envelope.clone());
             }
-            Action::Straggle(letter) => {
-                state.stragglers.retain(|other| other != letter);
+            Action::DeliverDelayed(envelope) => {
+                state.delayed.retain(|other| other != envelope);
                 // Delivering a message that has no effect is equivalent to losing the message, and
                 // that case is already explored.
-                state.arrive(letter).then_some(())?;
+                state.deliver(envelope).then_some(())?;
             }
-            Action::Duplicate(letter) => {
-                state.left.duplicates -= 1;
-                state.take_off(letter);
-                state.stragglers.push(letter.clone());
-                state.arrive(letter);
+            Action::Duplicate(envelope) => {
+                state.budget.duplicates -= 1;
+                state.dequeue(envelope);
+                state.delayed.push(envelope.clone());
+                state.deliver(envelope);
             }
             Action::Timeout(id) => state.time_out(*id, None),
             Action::TimeoutWhileSlow(id, slow) => {
                 state.time_out(*id, Some(*slow));
-                state.left.slips = 0;
+                state.budget.slips = 0;
             }
-            Action::Flush(id) => {
+            Action::Sync(id) => {
                 state.step(*id, |replica| {
-                    replica.flush().expect("a write should be pending")
+                    replica.sync().expect("a write should be pending")
                 });
             }
             Action::Crash(id) => {
-                state.left.crashes -= 1;
+                state.budget.crashes -= 1;
                 let saved = state.replica(*id).saved_index();
-                Arc::make_mut(&mut state.known).crashed(*id, saved);
+                Arc::make_mut(&mut state.history).record_crash(*id, saved);
                 state.step(*id, Replica::crash);
             }
             Action::Wipe(id) => {
-                state.left.wipes -= 1;
-                Arc::make_mut(&mut state.known).crashed(*id, 0);
+                state.budget.wipes -= 1;
+                Arc::make_mut(&mut state.history).record_crash(*id, 0);
                 state.step(*id, Replica::wipe);
             }
             Action::Claim(leader, joiner) => {
@@ -269,23 +270,23 @@ impl Cluster {
                 state.step(*joiner, |replica| replica.accept(&committed));
             }
             Action::Read(id) => {
-                state.left.reads -= 1;
-                let ticket = state.left.reads.into();
-                Arc::make_mut(&mut state.known).read(ticket, *id);
+                state.budget.reads -= 1;
+                let ticket = state.budget.reads.into();
+                Arc::make_mut(&mut state.history).record_read(ticket, *id);
                 state.step(*id, |replica| replica.step(Input::Read(ticket)));
             }
             Action::Compact(id) => {
-                state.left.compactions -= 1;
+                state.budget.compactions -= 1;
                 state.step(*id, Replica::compact);
             }
             Action::Propose(id) => {
-                state.left.proposals -= 1;
-                let payload = Bytes::copy_from_slice(&[state.left.proposals]);
+                state.budget.proposals -= 1;
+                let payload = Bytes::copy_from_slice(&[state.budget.proposals]);
                 state.propose(*id, Proposal::command(0, payload));
             }
-            Action::Change(id, which) => {
-                state.left.changes -= 1;
-                let changes = &self.setting.changes()[*which];
+            Action::Change(id, change) => {
+                state.budget.changes -= 1;
+                let changes = &self.setting.changes()[*change];
                 state.propose(*id, Proposal::changes(changes));
             }
         }
@@ -297,42 +298,42 @@ impl State {
     /// Runs `act` on a replica and checks the invariants. Returns whether the replica sent a
     /// message.
     fn step(&mut self, id: ReplicaId, act: impl FnOnce(&mut Replica) -> Effects) -> bool {
-        let (replica, fingerprint) = &mut self.replicas[Self::place(id)];
+        let (replica, fingerprint) = &mut self.replicas[Self::offset(id)];
         let replica = Arc::make_mut(replica);
         let effects = act(replica);
         *fingerprint = replica.fingerprint();
-        let known = Arc::make_mut(&mut self.known);
+        let history = Arc::make_mut(&mut self.history);
         let all = self.replicas.iter().map(|(replica, _)| &**replica);
-        let stepped = known.stepped(&self.replicas[Self::place(id)].0, all, &effects);
-        self.broken = stepped.err();
-        let has_said = !effects.messages.is_empty();
+        let result = history.check_step(&self.replicas[Self::offset(id)].0, all, &effects);
+        self.violation = result.err();
+        let has_sent = !effects.messages.is_empty();
         let new = effects.messages.into_iter().map(Envelope::new);
-        self.letters.extend(new);
-        has_said
+        self.in_transit.extend(new);
+        has_sent
     }
 
     /// Delivers a message. Returns whether the receiver changed its state or sent a message.
-    fn arrive(&mut self, letter: &Envelope) -> bool {
-        let to = letter.link().1;
-        let message = letter.message().clone();
-        let before = self.replicas[Self::place(to)].1;
-        let has_said = self.step(to, |replica| replica.step(Input::Message(message.into())));
-        has_said || self.replicas[Self::place(to)].1 != before
+    fn deliver(&mut self, envelope: &Envelope) -> bool {
+        let to = envelope.link().1;
+        let message = envelope.message().clone();
+        let before = self.replicas[Self::offset(to)].1;
+        let has_sent = self.step(to, |replica| replica.step(Input::Message(message.into())));
+        has_sent || self.replicas[Self::offset(to)].1 != before
     }
 
     fn time_out(&mut self, id: ReplicaId, slow: Option<ReplicaId>) {
-        let part = self.replica(id).raft.state();
+        let server_state = self.replica(id).raft.state();
         let wait = self.replica(id).wait();
-        match part {
-            Part::Leader => self.left.heartbeats -= 1,
-            _ => self.left.timeouts -= 1,
+        match server_state {
+            ServerState::Leader => self.budget.heartbeats -= 1,
+            _ => self.budget.timeouts -= 1,
         }
         self.now += wait;
         for (replica, fingerprint) in &mut self.replicas {
             let is_slow = slow == Some(replica.id());
-            let lost = if is_slow { self.left.slips.into() } else { 0 };
+            let drift = if is_slow { self.budget.slips.into() } else { 0 };
             // The other replicas also observe the new time, but their timers fire later.
-            *fingerprint = Arc::make_mut(replica).advance_clock(wait.saturating_sub(lost));
+            *fingerprint = Arc::make_mut(replica).advance_clock(wait.saturating_sub(drift));
         }
         self.step(id, |replica| replica.step(Input::Wake));
     }
@@ -340,7 +341,7 @@ impl State {
     fn propose(&mut self, id: ReplicaId, proposal: Proposal) {
         // This count increases with every proposal or change, because the remaining budgets only
         // decrease.
-        let count = u64::from(u8::MAX - self.left.proposals - self.left.changes);
+        let count = u64::from(u8::MAX - self.budget.proposals - self.budget.changes);
         self.step(id, |replica| {
             let number = (id.0 << 40) + replica.raft.config().process + count;
             replica.step(Input::Propose { number, proposal })
@@ -349,14 +350,14 @@ impl State {
 }
 
 fn deliveries(state: &State) -> impl Iterator<Item = Action> {
-    state.heads().cloned().map(Action::Deliver)
+    state.next_deliveries().cloned().map(Action::Deliver)
 }
 
-fn flushes(state: &State) -> impl Iterator<Item = Action> {
-    let flushing = IDS
+fn syncs(state: &State) -> impl Iterator<Item = Action> {
+    let syncing = IDS
         .into_iter()
-        .filter(|id| state.replica(*id).is_flushing());
-    flushing.map(Action::Flush)
+        .filter(|id| state.replica(*id).has_pending_writes());
+    syncing.map(Action::Sync)
 }
 
 /// Returns the possible answers to the join requests of wiped hosts, which repeat them forever.
@@ -368,7 +369,7 @@ fn joins(state: &State) -> Vec<Action> {
             let raft = &state.replica(member).raft;
             if raft.committed_membership().membership.contains(new) {
                 actions.push(Action::Accept(member, joiner));
-            } else if raft.state() == Part::Leader && !raft.membership().contains(new) {
+            } else if raft.state() == ServerState::Leader && !raft.membership().contains(new) {
                 actions.push(Action::Claim(member, joiner));
             }
         }
@@ -382,65 +383,65 @@ impl Model for Cluster {
 
     fn init_states(&self) -> Vec<State> {
         let states = match self.setting {
-            Setting::Elections => vec![self.started()],
-            Setting::Directories => vec![self.competing()],
-            Setting::Snapshots => vec![self.replaced()],
-            Setting::Members => vec![self.probed()],
-            Setting::Wiped => self.replacement(),
-            _ => vec![self.elected()],
+            Setting::Elections => vec![self.initial_state()],
+            Setting::Directories => vec![self.with_two_candidates()],
+            Setting::Snapshots => vec![self.after_failover()],
+            Setting::Members => vec![self.after_probes()],
+            Setting::Wiped => self.replacement_stages(),
+            _ => vec![self.after_election()],
         };
-        let left = self.bounds;
-        Vec::from_iter(states.into_iter().map(|state| State { left, ..state }))
+        let budget = self.bounds;
+        Vec::from_iter(states.into_iter().map(|state| State { budget, ..state }))
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        if state.broken.is_some() {
+        if state.violation.is_some() {
             return;
         }
-        let left = &state.left;
+        let budget = &state.budget;
         actions.extend(deliveries(state));
-        actions.extend(state.stragglers.iter().cloned().map(Action::Straggle));
-        actions.extend(flushes(state));
+        actions.extend(state.delayed.iter().cloned().map(Action::DeliverDelayed));
+        actions.extend(syncs(state));
         actions.extend(joins(state));
-        if left.duplicates > 0 {
-            actions.extend(state.heads().cloned().map(Action::Duplicate));
+        if budget.duplicates > 0 {
+            actions.extend(state.next_deliveries().cloned().map(Action::Duplicate));
         }
-        if left.stragglers > 0 {
-            actions.extend(state.heads().cloned().map(Action::HoldUp));
+        if budget.stragglers > 0 {
+            actions.extend(state.next_deliveries().cloned().map(Action::Delay));
         }
         for id in IDS.into_iter().filter(|id| !state.replica(*id).is_joining) {
             if self.may_time_out(state, id) {
                 actions.push(Action::Timeout(id));
             }
-            if self.may_time_out(state, id) && left.slips > 0 && state.replica(id).wait() > 0 {
+            if self.may_time_out(state, id) && budget.slips > 0 && state.replica(id).wait() > 0 {
                 let others = IDS.into_iter().filter(|other| *other != id);
                 actions.extend(others.map(|slow| Action::TimeoutWhileSlow(id, slow)));
             }
-            if left.reads > 0 {
+            if budget.reads > 0 {
                 actions.push(Action::Read(id));
             }
-            if left.compactions > 0 && state.replica(id).may_compact() {
+            if budget.compactions > 0 && state.replica(id).may_compact() {
                 actions.push(Action::Compact(id));
             }
-            if left.crashes > 0 {
+            if budget.crashes > 0 {
                 actions.push(Action::Crash(id));
             }
-            if left.wipes > 0 {
+            if budget.wipes > 0 {
                 actions.push(Action::Wipe(id));
             }
-            let leads = state.replica(id).raft.state() == Part::Leader;
-            if leads && left.proposals > 0 {
+            let is_leader = state.replica(id).raft.state() == ServerState::Leader;
+            if is_leader && budget.proposals > 0 {
                 actions.push(Action::Propose(id));
             }
-            if leads && left.changes > 0 {
+            if is_leader && budget.changes > 0 {
                 let count = self.setting.changes().len();
-                actions.extend((0..count).map(|which| Action::Change(id, which)));
+                actions.extend((0..count).map(|change| Action::Change(id, change)));
             }
         }
     }
 
     fn next_state(&self, state: &State, action: Action) -> Option<State> {
-        self.happens(state, &action)
+        self.try_action(state, &action)
     }
 
     fn within_boundary(&self, state: &State) -> bool {

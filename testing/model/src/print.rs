@@ -2,25 +2,27 @@
 
 use littleraft_model::{Action, Cluster, Search};
 
-pub(crate) fn head() {
+pub(crate) fn header() {
     println!("| setting | bounds | states | unique | depth | wall | reached |");
     println!("|---|---|---|---|---|---|---|");
 }
 
-pub(crate) fn row(cluster: &Cluster, found: &Search) {
+pub(crate) fn row(cluster: &Cluster, result: &Search) {
     let setting = cluster.setting.name();
     let bounds = cluster.bounds;
-    let states = found.states;
-    let unique = found.unique;
-    let depth = found.depth;
-    let wall = found.wall.as_secs_f64();
-    let reached = found.reached.join(", ");
-    println!("| {setting} | {bounds} | {states} | {unique} | {depth} | {wall:.1} s | {reached} |");
-    if let Some((invariant, path)) = &found.broken {
+    let states = result.states;
+    let unique = result.unique;
+    let depth = result.depth;
+    let elapsed = result.elapsed.as_secs_f64();
+    let reached = result.reached.join(", ");
+    println!(
+        "| {setting} | {bounds} | {states} | {unique} | {depth} | {elapsed:.1} s | {reached} |"
+    );
+    if let Some((invariant, path)) = &result.violation {
         println!("\n{invariant} does not hold:");
         print_path(path);
-    } else if !found.is_complete {
-        println!("\nnot finished in {wall:.0} s");
+    } else if !result.is_complete {
+        println!("\nnot finished in {elapsed:.0} s");
     }
 }
 

@@ -4,7 +4,7 @@ use stateright::{Expectation, Property};
 
 use crate::invariants::Invariant;
 use crate::model::Cluster;
-use crate::reads::Answered;
+use crate::reads::ReadPath;
 use crate::state::State;
 
 pub(crate) fn properties() -> Vec<Property<Cluster>> {
@@ -21,31 +21,31 @@ pub(crate) fn properties() -> Vec<Property<Cluster>> {
     ];
     let reached = [
         Property::sometimes("a leader is elected", |cluster: &Cluster, state: &State| {
-            state.known.leaders.len() > cluster.leaders_at_start()
+            state.history.leaders.len() > cluster.leaders_at_start()
         }),
         Property::sometimes("leadership changes", |_, state: &State| {
-            state.known.leaders.len() > 1
+            state.history.leaders.len() > 1
         }),
         Property::sometimes("a command is committed", |_, state: &State| {
-            state.known.has_command()
+            state.history.has_command()
         }),
         Property::sometimes("two terms have committed entries", |_, state: &State| {
-            state.known.committed_terms() > 1
+            state.history.committed_terms() > 1
         }),
         Property::sometimes("a membership change completes", |_, state: &State| {
-            state.known.has_change()
+            state.history.has_change()
         }),
         Property::sometimes("a leader answers a read", |_, state: &State| {
-            state.known.reads.answered.contains(&Answered::Leader)
+            state.history.reads.paths.contains(&ReadPath::Leader)
         }),
         Property::sometimes("a lease answers a read", |_, state: &State| {
-            state.known.reads.answered.contains(&Answered::Lease)
+            state.history.reads.paths.contains(&ReadPath::Lease)
         }),
         Property::sometimes("a follower answers a read", |_, state: &State| {
-            state.known.reads.answered.contains(&Answered::Follower)
+            state.history.reads.paths.contains(&ReadPath::Follower)
         }),
         Property::sometimes("a snapshot is installed", |_, state: &State| {
-            state.known.has_installed
+            state.history.has_installed
         }),
         Property::sometimes("a wiped voter is replaced", |_, state: &State| {
             state
@@ -61,7 +61,7 @@ pub(crate) fn properties() -> Vec<Property<Cluster>> {
 fn invariant<const NUMBER: usize>() -> Property<Cluster> {
     let (_, name) = Invariant::ALL[NUMBER];
     Property::always(name, |_, state: &State| {
-        state.broken != Some(Invariant::ALL[NUMBER].0)
+        state.violation != Some(Invariant::ALL[NUMBER].0)
     })
 }
 
@@ -74,6 +74,6 @@ pub(crate) fn is_invariant(name: &str) -> bool {
 /// Returns the names of the situations that a search through all settings must reach.
 pub fn must_be_reached() -> Vec<&'static str> {
     let all = properties().into_iter();
-    let wanted = all.filter(|property| property.expectation == Expectation::Sometimes);
-    wanted.map(|property| property.name).collect()
+    let selected = all.filter(|property| property.expectation == Expectation::Sometimes);
+    selected.map(|property| property.name).collect()
 }

@@ -11,7 +11,7 @@ use littleraft_core::{
 };
 
 use crate::disk::Disk;
-use crate::machine::Machine;
+use crate::state_machine::StateMachine;
 
 /// The settings that all replicas share.
 #[derive(Clone, Copy, Debug)]
@@ -48,13 +48,13 @@ pub(crate) struct Replica {
     /// The unsynced writes, each with the reply that is sent after its sync.
     writes: VecDeque<(Write, Option<Box<Message>>)>,
     /// The log including unsynced writes.
-    pub(crate) logical: Disk,
-    machine: Machine,
+    pub(crate) with_pending: Disk,
+    machine: StateMachine,
     /// The newest snapshot, which is durable.
-    saved: Machine,
+    saved: StateMachine,
     /// The followers to which a snapshot was sent. Each follower maps to the minimum index that the
     /// snapshot had to cover.
-    served: BTreeMap<MemberId, u64>,
+    snapshots_sent: BTreeMap<MemberId, u64>,
 }
 
 /// The effects of a step on the rest of the model.
@@ -65,7 +65,7 @@ pub(crate) struct Effects {
     /// The ticket of each read that may be served, and its read index.
     pub(crate) reads: Vec<(u64, u64)>,
     /// The snapshot that replaced the replica's state.
-    pub(crate) installed: Option<Machine>,
+    pub(crate) installed: Option<StateMachine>,
 }
 
 impl Replica {
@@ -86,7 +86,7 @@ impl Replica {
             ..Config::new(&identity, PROCESS_STEP)
         };
         let disk = Disk::new(initial_members.clone());
-        let machine = Machine::new(initial_members);
+        let machine = StateMachine::new(initial_members);
         Self {
             raft: Raft::new(config, disk.restored(), at(0)).expect("config should be valid"),
             is_joining: false,
@@ -94,10 +94,10 @@ impl Replica {
             clock: 0,
             durable: disk.clone(),
             writes: VecDeque::new(),
-            logical: disk,
+            with_pending: disk,
             saved: machine.clone(),
             machine,
-            served: BTreeMap::new(),
+            snapshots_sent: BTreeMap::new(),
         }
     }
 
@@ -121,17 +121,17 @@ impl Replica {
         !self.wiped.is_empty() && members.votes(self.member_id()) && !members.is_joint()
     }
 
-    pub(crate) fn is_flushing(&self) -> bool {
+    pub(crate) fn has_pending_writes(&self) -> bool {
         !self.writes.is_empty()
     }
 
     pub(crate) fn saved_index(&self) -> u64 {
-        self.saved.at.position.index
+        self.saved.meta.position.index
     }
 
     /// Returns whether a new snapshot would allow the log to be compacted.
     pub(crate) fn may_compact(&self) -> bool {
-        self.machine.at.position.index > self.raft.base().index
+        self.machine.meta.position.index > self.raft.base().index
     }
 
     /// Passes an input to the core and executes all outputs.
@@ -146,32 +146,32 @@ impl Replica {
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
             self.raft.step(at(self.clock), input);
-            inputs.extend(self.carry_out(effects));
+            inputs.extend(self.process_outputs(effects));
         }
     }
 
     /// Executes the core's outputs, and returns the inputs that report applied entries and stored
     /// snapshots.
-    fn carry_out(&mut self, effects: &mut Effects) -> Vec<Input> {
+    fn process_outputs(&mut self, effects: &mut Effects) -> Vec<Input> {
         let outputs = self.raft.outputs(at(self.clock));
         let messages = outputs.messages.into_iter().map(|message| *message);
         effects.messages.extend(messages);
         let reads = outputs.reads.into_iter();
-        let served = reads.filter_map(|(ticket, index)| Some((ticket, index.ok()?)));
-        effects.reads.extend(served);
+        let confirmed = reads.filter_map(|(ticket, index)| Some((ticket, index.ok()?)));
+        effects.reads.extend(confirmed);
         if let Some(write) = outputs.write {
-            self.logical.keep(&write);
+            self.with_pending.persist(&write);
             self.writes.push_back((write, outputs.acknowledgement));
         }
         let mut inputs = Vec::new();
         effects.messages.extend(self.snapshots());
         for (_, chunk) in outputs.chunks {
-            self.saved = Machine::of(&chunk);
+            self.saved = StateMachine::from_chunk(&chunk);
             inputs.push(Input::SnapshotStored(chunk.base));
         }
         if let Some(base) = outputs.install {
             assert_eq!(
-                base, self.saved.at,
+                base, self.saved.meta,
                 "the last stored snapshot should be installed"
             );
             self.machine = self.saved.clone();
@@ -191,13 +191,13 @@ impl Replica {
         let needs: BTreeMap<MemberId, u64> = needs.collect();
         let new = needs
             .iter()
-            .filter(|(to, index)| self.served.get(to) != Some(index));
+            .filter(|(to, index)| self.snapshots_sent.get(to) != Some(index));
         let snapshot = |to| {
             let chunk = Body::InstallSnapshot(self.machine.chunk().into());
             *self.raft.message(to, chunk)
         };
         let messages = new.map(|(to, _)| snapshot(*to)).collect();
-        self.served = needs;
+        self.snapshots_sent = needs;
         messages
     }
 
@@ -222,15 +222,15 @@ impl Replica {
     }
 
     /// Advances the clock and returns the new fingerprint.
-    pub(crate) fn advance_clock(&mut self, passed: u64) -> u64 {
-        self.clock += passed;
+    pub(crate) fn advance_clock(&mut self, elapsed: u64) -> u64 {
+        self.clock += elapsed;
         self.raft.step(at(self.clock), Input::HasDiskSpace(true));
         self.fingerprint()
     }
 
-    pub(crate) fn flush(&mut self) -> Option<Effects> {
+    pub(crate) fn sync(&mut self) -> Option<Effects> {
         let (write, reply) = self.writes.pop_front()?;
-        self.durable.keep(&write);
+        self.durable.persist(&write);
         let number = write.id;
         let mut effects = self.step(Input::Synced(number));
         effects.messages.splice(..0, reply.map(|reply| *reply));
@@ -258,7 +258,7 @@ impl Replica {
         id.directory_id += DIRECTORY_STEP;
         self.is_joining = true;
         self.durable = Disk::new(Membership::default());
-        self.saved = Machine::new(Membership::default());
+        self.saved = StateMachine::new(Membership::default());
         self.restart(id)
     }
 
@@ -266,7 +266,7 @@ impl Replica {
     pub(crate) fn accept(&mut self, committed: &SnapshotMeta) -> Effects {
         self.is_joining = false;
         self.durable = Disk::accepted(committed);
-        self.saved = Machine::new(committed.membership.clone());
+        self.saved = StateMachine::new(committed.membership.clone());
         self.restart(self.member_id())
     }
 
@@ -276,10 +276,10 @@ impl Replica {
 
     fn restart(&mut self, id: MemberId) -> Effects {
         self.writes.clear();
-        self.durable.reach(&self.saved.at);
-        self.logical = self.durable.clone();
+        self.durable.reconcile(&self.saved.meta);
+        self.with_pending = self.durable.clone();
         self.machine = self.saved.clone();
-        self.served.clear();
+        self.snapshots_sent.clear();
         let config = Config {
             id,
             process: self.raft.config().process + PROCESS_STEP,
@@ -288,7 +288,7 @@ impl Replica {
         let restarted = Raft::new(config, self.durable.restored(), at(self.clock));
         self.raft = restarted.expect("config should be valid");
         let mut effects = Effects::default();
-        let index = self.machine.at.position.index;
+        let index = self.machine.meta.position.index;
         self.step_into(Input::Applied(index), &mut effects);
         effects
     }
@@ -301,7 +301,7 @@ impl Replica {
             self.raft.fingerprint(&mut hasher);
         }
         (&self.durable, &self.wiped).hash(&mut hasher);
-        (&self.machine, &self.saved, &self.served).hash(&mut hasher);
+        (&self.machine, &self.saved, &self.snapshots_sent).hash(&mut hasher);
         for (write, reply) in &self.writes {
             reply.hash(&mut hasher);
             (write.id, write.hard_state).hash(&mut hasher);

@@ -18,27 +18,27 @@ pub struct Search {
     /// The maximum number of events on the path to a state.
     pub depth: usize,
     /// The duration of the search.
-    pub wall: Duration,
+    pub elapsed: Duration,
     /// Whether all states within the bounds were explored.
     pub is_complete: bool,
     /// The violated invariant, and the events that led to the violation.
-    pub broken: Option<(&'static str, Vec<Action>)>,
+    pub violation: Option<(&'static str, Vec<Action>)>,
     /// The names of the expected situations that were reached.
     pub reached: Vec<&'static str>,
 }
 
 /// Explores all states breadth-first, until an invariant is violated or the timeout expires.
-pub fn search(cluster: Cluster, threads: usize, limit: Duration) -> Search {
-    let began = Instant::now();
-    let checker = cluster.checker().threads(threads).timeout(limit);
+pub fn search(cluster: Cluster, threads: usize, timeout: Duration) -> Search {
+    let started_at = Instant::now();
+    let checker = cluster.checker().threads(threads).timeout(timeout);
     let checker = checker.finish_when(HasDiscoveries::AnyFailures);
     let checker = checker.spawn_bfs().join();
-    let wall = began.elapsed();
+    let elapsed = started_at.elapsed();
     let seen = checker.discoveries().into_iter();
     let seen = seen.map(|(name, path)| (name, path.into_actions()));
-    let (broken, reached): (Vec<_>, Vec<_>) = seen.partition(|(name, _)| is_invariant(name));
+    let (violation, reached): (Vec<_>, Vec<_>) = seen.partition(|(name, _)| is_invariant(name));
     // Several threads may each find a violation, so report the shortest path.
-    let broken = broken
+    let violation = violation
         .into_iter()
         .min_by_key(|(name, path)| (path.len(), *name));
     let mut reached: Vec<&str> = reached.into_iter().map(|(name, _)| name).collect();
@@ -47,9 +47,9 @@ pub fn search(cluster: Cluster, threads: usize, limit: Duration) -> Search {
         states: checker.state_count(),
         unique: checker.unique_state_count(),
         depth: checker.max_depth(),
-        wall,
-        is_complete: broken.is_none() && wall < limit,
-        broken,
+        elapsed,
+        is_complete: violation.is_none() && elapsed < timeout,
+        violation,
         reached,
     }
 }

@@ -18,69 +18,69 @@ pub struct State {
     /// The replicas, each with its fingerprint.
     pub(crate) replicas: [(Arc<Replica>, u64); 3],
     /// The messages in transit, sorted by link and then by age, oldest first.
-    pub(crate) letters: Vec<Envelope>,
+    pub(crate) in_transit: Vec<Envelope>,
     /// The delayed messages.
-    pub(crate) stragglers: Vec<Envelope>,
-    pub(crate) known: Arc<History>,
+    pub(crate) delayed: Vec<Envelope>,
+    pub(crate) history: Arc<History>,
     /// The number of events of each kind that may still happen.
-    pub(crate) left: Bounds,
+    pub(crate) budget: Bounds,
     /// The invariant that was violated, if any. A state that violates an invariant has no
     /// successors.
-    pub(crate) broken: Option<Invariant>,
+    pub(crate) violation: Option<Invariant>,
 }
 
 impl State {
-    pub(crate) fn place(id: ReplicaId) -> usize {
+    pub(crate) fn offset(id: ReplicaId) -> usize {
         id.0 as usize - 1
     }
 
     pub(crate) fn replica(&self, id: ReplicaId) -> &Replica {
-        &self.replicas[Self::place(id)].0
+        &self.replicas[Self::offset(id)].0
     }
 
     /// Returns the oldest message of each link.
-    pub(crate) fn heads(&self) -> impl Iterator<Item = &Envelope> {
+    pub(crate) fn next_deliveries(&self) -> impl Iterator<Item = &Envelope> {
         let links = self
-            .letters
+            .in_transit
             .chunk_by(|one, other| one.link() == other.link());
         links.filter_map(|link| link.first())
     }
 
     /// Removes a message from its link.
-    pub(crate) fn take_off(&mut self, letter: &Envelope) {
-        let place = self
-            .letters
+    pub(crate) fn dequeue(&mut self, envelope: &Envelope) {
+        let offset = self
+            .in_transit
             .iter()
-            .position(|other| other.link() == letter.link());
-        self.letters
-            .remove(place.expect("message should be on its link"));
+            .position(|other| other.link() == envelope.link());
+        self.in_transit
+            .remove(offset.expect("message should be on its link"));
     }
 
     /// Drops all messages from and to this replica.
-    pub(crate) fn cut_off(&mut self, id: ReplicaId) {
-        self.letters.retain(|letter| {
-            let (from, to) = letter.link();
+    pub(crate) fn partition(&mut self, id: ReplicaId) {
+        self.in_transit.retain(|envelope| {
+            let (from, to) = envelope.link();
             from != id && to != id
         });
     }
 
     /// Sorts the messages whose order does not matter, so that equal states compare equal, and drops
     /// those that a joining host would ignore.
-    pub(crate) fn tidy(&mut self) {
+    pub(crate) fn normalize(&mut self) {
         let now = self.now;
         let replicas = &self.replicas;
-        for letters in [&mut self.letters, &mut self.stragglers] {
-            letters.retain(|letter| !replicas[Self::place(letter.link().1)].0.is_joining);
+        for in_transit in [&mut self.in_transit, &mut self.delayed] {
+            in_transit.retain(|envelope| !replicas[Self::offset(envelope.link().1)].0.is_joining);
         }
-        self.letters.sort_by_key(Envelope::link);
-        self.stragglers.sort_by_key(|letter| letter.key(now));
+        self.in_transit.sort_by_key(Envelope::link);
+        self.delayed.sort_by_key(|envelope| envelope.key(now));
     }
 
     fn key(&self) -> (impl Iterator<Item = u64>, impl Iterator<Item = (u64, u64)>) {
         let replicas = self.replicas.iter().map(|(_, fingerprint)| *fingerprint);
-        let letters = self.letters.iter().chain(&self.stragglers);
-        let letters = letters.map(|letter| letter.key(self.now));
-        (replicas, letters)
+        let in_transit = self.in_transit.iter().chain(&self.delayed);
+        let in_transit = in_transit.map(|envelope| envelope.key(self.now));
+        (replicas, in_transit)
     }
 }
 
@@ -88,10 +88,11 @@ impl PartialEq for State {
     fn eq(&self, other: &Self) -> bool {
         let ours = self.key();
         let theirs = other.key();
-        self.stragglers.len() == other.stragglers.len()
+        self.delayed.len() == other.delayed.len()
             && ours.0.eq(theirs.0)
             && ours.1.eq(theirs.1)
-            && (&self.known, self.left, self.broken) == (&other.known, other.left, other.broken)
+            && (&self.history, self.budget, self.violation)
+                == (&other.history, other.budget, other.violation)
     }
 }
 
@@ -99,9 +100,15 @@ impl Eq for State {}
 
 impl Hash for State {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let (replicas, letters) = self.key();
+        let (replicas, in_transit) = self.key();
         replicas.for_each(|fingerprint| fingerprint.hash(state));
-        letters.for_each(|key| key.hash(state));
-        (self.stragglers.len(), &self.known, self.left, self.broken).hash(state);
+        in_transit.for_each(|key| key.hash(state));
+        (
+            self.delayed.len(),
+            &self.history,
+            self.budget,
+            self.violation,
+        )
+            .hash(state);
     }
 }

@@ -17,7 +17,7 @@ fn walk(setting: Setting, number: usize) -> Search {
 fn search_is_complete_and_deterministic() {
     let one = walk(Setting::Members, 0);
     let other = walk(Setting::Members, 0);
-    assert_eq!(one.broken, None);
+    assert_eq!(one.violation, None);
     assert!(one.is_complete);
     assert_eq!((one.states, one.unique), (other.states, other.unique));
     assert!(one.reached.contains(&"a membership change completes"));
@@ -26,14 +26,14 @@ fn search_is_complete_and_deterministic() {
 #[test]
 fn invariants_hold_when_a_crash_loses_unsynced_writes() {
     let found = walk(Setting::Replication, 2);
-    assert!(found.broken.is_none() && found.is_complete);
+    assert!(found.violation.is_none() && found.is_complete);
     assert!(found.reached.contains(&"a command is committed"));
 }
 
 #[test]
 fn invariants_hold_while_a_wiped_voter_is_replaced() {
     let found = walk(Setting::Wiped, 0);
-    assert!(found.broken.is_none() && found.is_complete);
+    assert!(found.violation.is_none() && found.is_complete);
     assert!(found.reached.contains(&"a wiped voter is replaced"));
 }
 
@@ -52,8 +52,8 @@ fn lease_read_is_stale_only_beyond_the_drift_bound() {
         search(cluster, 1, Duration::from_secs(300))
     };
     let stated = walk(1);
-    assert!(stated.broken.is_none() && stated.is_complete);
+    assert!(stated.violation.is_none() && stated.is_complete);
     assert!(stated.reached.contains(&"a lease answers a read"));
-    let broken = walk(4).broken.map(|(invariant, _)| invariant);
-    assert_eq!(broken, Some("freshness of reads"));
+    let violation = walk(4).violation.map(|(invariant, _)| invariant);
+    assert_eq!(violation, Some("freshness of reads"));
 }

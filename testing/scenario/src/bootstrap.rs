@@ -7,12 +7,12 @@ use littleraft_core::{
     SnapshotMeta,
 };
 
-use crate::machine::{Disk, Machine};
+use crate::host::{Disk, Host};
 use crate::parse::{Words, first_directory, log, number, position, time};
 use crate::world::{Verbosity, World};
 
 impl World {
-    pub(crate) fn group(&mut self, words: &Words<'_>) {
+    pub(crate) fn start_cluster(&mut self, words: &Words<'_>) {
         let ids: Vec<u64> = words.words[1..].iter().map(|id| number(id)).collect();
         self.syncs_automatically = words.option("sync") == Some("auto");
         let witnesses = words.option("witnesses").unwrap_or_default();
@@ -80,7 +80,7 @@ impl World {
                 let committed = disk.hard_state.commit_index;
                 disk.hard_state.commit_index = committed.min(disk.last().index);
             }
-            self.machines.insert(id, Machine::new(config, disk));
+            self.hosts.insert(id, Host::new(config, disk));
             self.with_verbosity(Verbosity::Nothing, |world| world.drain(id));
         }
         // A replica that has not restarted cannot have made a lease promise in an earlier run, so
@@ -89,15 +89,15 @@ impl World {
         let lease = words.option("lease").filter(|_| !is_restart);
         let promised = lease.map_or(Duration::ZERO, time);
         let promised = promised.as_nanos() as u64;
-        self.machines
+        self.hosts
             .values_mut()
-            .for_each(|machine| machine.clock += promised);
+            .for_each(|host| host.clock += promised);
         if let Some(leader) = leader {
             self.with_verbosity(Verbosity::Nothing, |world| {
                 world.elect(leader, &ids);
                 world.settle();
-                let machine = world.machine(leader);
-                machine.clock = machine.raft().deadline().unwrap();
+                let host = world.host(leader);
+                host.clock = host.raft().deadline().unwrap();
                 world.step(leader, Input::Wake);
                 world.settle();
             });
@@ -105,12 +105,12 @@ impl World {
     }
 
     pub(crate) fn set_state(&mut self, words: &Words<'_>) {
-        let machine = self.machine(words.id(1));
-        let mut disk = machine.disk.clone();
+        let host = self.host(words.id(1));
+        let mut disk = host.disk.clone();
         set_disk(&mut disk, words);
-        let starts = machine.starts;
-        *machine = Machine::new(machine.config.clone(), disk);
-        machine.starts += starts;
+        let starts = host.starts;
+        *host = Host::new(host.config.clone(), disk);
+        host.starts += starts;
         self.with_verbosity(Verbosity::Nothing, |world| world.drain(words.id(1)));
     }
 
@@ -118,7 +118,7 @@ impl World {
     pub(crate) fn join(&mut self, words: &Words<'_>) {
         let id = words.id(1);
         let any = self
-            .machines
+            .hosts
             .values()
             .next()
             .expect("cluster should exist before `join`");
@@ -133,8 +133,7 @@ impl World {
             witness: words.option("witness").is_some(),
             ..any.config.clone()
         };
-        self.machines
-            .insert(id, Machine::new(config, Disk::default()));
+        self.hosts.insert(id, Host::new(config, Disk::default()));
     }
 
     /// Starts the joining hosts that can reach `id` and that its committed membership lists. This
@@ -142,17 +141,17 @@ impl World {
     pub(crate) fn accept_joiners(&mut self, id: u64) {
         let is_connected =
             |other| !self.cut.contains(&(id, other)) && !self.cut.contains(&(other, id));
-        let joiners = self.machines.iter();
+        let joiners = self.hosts.iter();
         let joiners = joiners.filter(|(other, host)| host.is_joining && is_connected(**other));
         for joiner in Vec::from_iter(joiners.map(|(other, _)| *other)) {
-            let committed = self.machine(id).raft().committed_membership();
-            let machine = self.machine(joiner);
-            if committed.membership.contains(machine.config.id) {
-                machine.disk.enter(&committed);
-                machine.start();
+            let committed = self.host(id).raft().committed_membership();
+            let host = self.host(joiner);
+            if committed.membership.contains(host.config.id) {
+                host.disk.enter(&committed);
+                host.start();
                 self.print(format!("{joiner} is accepted at {}", committed.position));
                 // Discard the initial `Leadership` event.
-                self.machine(joiner).outputs();
+                self.host(joiner).outputs();
             }
         }
     }

@@ -81,26 +81,26 @@ impl World {
     pub(crate) fn check(&mut self, id: u64) {
         self.check_membership(id);
         self.check_single_leader(id);
-        if self.keeps_lost_entries != Some(id) {
+        if self.retains_lost_entries != Some(id) {
             self.check_commits(id);
         }
         self.check_leader_completeness(id);
         // After a violation, the core's own assumptions no longer hold.
         if self.violations().is_empty() {
-            self.machines[&id].raft().check_invariants();
+            self.hosts[&id].raft().check_invariants();
         }
     }
 
     fn check_membership(&mut self, id: u64) {
-        let machine = &self.machines[&id];
-        if *machine.raft().membership() != machine.disk_after_writes().membership() {
+        let host = &self.hosts[&id];
+        if *host.raft().membership() != host.disk_after_writes().membership() {
             let evidence = format!("replica {id} does not use the latest membership in its log");
             self.report(Property::LatestMembership, evidence);
         }
     }
 
     fn check_single_leader(&mut self, id: u64) {
-        let raft = self.machines[&id].raft();
+        let raft = self.hosts[&id].raft();
         if raft.state() != State::Leader {
             return;
         }
@@ -115,14 +115,14 @@ impl World {
     }
 
     fn check_commits(&mut self, id: u64) {
-        let raft = self.machines[&id].raft();
+        let raft = self.hosts[&id].raft();
         for index in raft.base().index.max(1)..=raft.commit_index() {
             self.check_commit(id, index);
         }
     }
 
     fn check_commit(&mut self, id: u64, index: u64) {
-        let raft = self.machines[&id].raft();
+        let raft = self.hosts[&id].raft();
         let Some(term) = raft.term_at(index) else {
             let evidence = format!("replica {id} has committed entry {index}, but lacks it");
             return self.report(Property::StateMachineSafety, evidence);
@@ -136,10 +136,7 @@ impl World {
             }
             return;
         }
-        let entry = self.machines[&id]
-            .disk_after_writes()
-            .read(index, index)
-            .pop();
+        let entry = self.hosts[&id].disk_after_writes().read(index, index).pop();
         let commit = Commit {
             position,
             committed_in: raft.term(),
@@ -154,7 +151,7 @@ impl World {
     }
 
     fn check_leader_completeness(&mut self, id: u64) {
-        let raft = self.machines[&id].raft();
+        let raft = self.hosts[&id].raft();
         if raft.state() != State::Leader {
             return;
         }
@@ -192,8 +189,8 @@ impl World {
     /// configuration.
     fn is_durable_on_quorum(&self, raft: &Raft, position: LogId) -> bool {
         let holds = |id: &&MemberId| {
-            let mut machines = self.machines.values().chain(self.unmounted.values());
-            machines.any(|machine| machine.config.id == **id && machine.disk.holds(position))
+            let mut hosts = self.hosts.values().chain(self.unmounted.values());
+            hosts.any(|host| host.config.id == **id && host.disk.holds(position))
         };
         // The voters are determined independently of the code under test.
         let mut old = Vec::new();
@@ -211,12 +208,12 @@ impl World {
 
     /// Checks that the sender has persisted the state that a message reports.
     pub(crate) fn check_persisted(&mut self, message: &Message) {
-        let disk = &self.machines[&message.from.replica.0].disk;
+        let disk = &self.hosts[&message.from.replica.0].disk;
         let has_voted = |candidate| {
-            let hard = disk.hard_state;
-            hard.current_term == message.term && hard.voted_for == Some(candidate)
+            let hard_state = disk.hard_state;
+            hard_state.current_term == message.term && hard_state.voted_for == Some(candidate)
         };
-        let is_kept = match &message.body {
+        let is_persisted = match &message.body {
             Body::RequestVote(vote) => vote.kind == VoteKind::PreVote || has_voted(message.from),
             Body::RequestVoteReply(reply) if reply.vote_granted => {
                 reply.kind == VoteKind::PreVote || has_voted(message.to)
@@ -231,7 +228,7 @@ impl World {
             },
             _ => true,
         };
-        if !is_kept {
+        if !is_persisted {
             let from = message.from.replica;
             let evidence = format!("replica {from} sent a message before persisting its state");
             self.report(Property::Persistence, evidence);

@@ -103,10 +103,10 @@ impl World {
     }
 
     fn execute(&mut self, line: &str) {
-        let words = Words::of(line);
-        let id = |place| words.id(place);
+        let words = Words::parse(line);
+        let id = |offset| words.id(offset);
         match words.word(0) {
-            "group" => self.group(&words),
+            "group" => self.start_cluster(&words),
             "state" => self.set_state(&words),
             "elect" => self.elect_by(&words),
             "propose" => self.propose(&words, line),
@@ -122,10 +122,10 @@ impl World {
                 self.step(id(1), Input::Query(ticket, query));
             }
             "answer" => {
-                let query = self.machine(id(1)).queries.pop_front();
+                let query = self.host(id(1)).queries.pop_front();
                 let query = query.expect("a query should be pending");
-                let answer = query.query.to_ascii_uppercase().into();
-                self.step(id(1), Input::QueryResponse(query, Some(answer)));
+                let response = query.query.to_ascii_uppercase().into();
+                self.step(id(1), Input::QueryResponse(query, Some(response)));
             }
             "transfer" => {
                 let to = words.words.get(3).map(|id| ReplicaId(number(id)));
@@ -142,7 +142,7 @@ impl World {
             "claim" => self.claim(id(1), id(2)),
             "lost" => {
                 self.committed.retain(|index, _| *index < id(1));
-                self.keeps_lost_entries = Some(id(3));
+                self.retains_lost_entries = Some(id(3));
             }
             "compact" => self.step(id(1), Input::Compact(id(2))),
             "crashed" => self.step(id(1), Input::Crashed(self.member_id(id(2)))),
@@ -163,10 +163,10 @@ impl World {
                 };
                 self.step(id(1), Input::SetTiming(timing));
             }
-            "reading" => self.machine(id(1)).is_log_unreadable = words.word(2) == "fails",
-            "slow" => self.machine(id(1)).is_slow = true,
+            "reading" => self.host(id(1)).is_log_unreadable = words.word(2) == "fails",
+            "slow" => self.host(id(1)).is_slow = true,
             "applied" => {
-                let unreported = &mut self.machine(id(1)).unreported;
+                let unreported = &mut self.host(id(1)).unreported;
                 let index = match words.word(2) {
                     "first" => unreported.pop_front(),
                     _ => unreported.pop_back(),
@@ -191,28 +191,28 @@ impl World {
                 waiting.make_contiguous().reverse();
             }
             "keep" => {
-                let kept = self.links.entry(words.link()).or_default().clone();
+                let copies = self.links.entry(words.link()).or_default().clone();
                 let name = words.word(3).to_owned();
-                self.kept.entry(name).or_default().extend(kept);
+                self.copies.entry(name).or_default().extend(copies);
             }
             "replay" => {
-                for message in self.kept[words.word(1)].clone() {
+                for message in self.copies[words.word(1)].clone() {
                     self.deliver(message.to.replica.0, altered(message, &words));
                 }
             }
             "flushed" => {
-                let is_one = words.words.get(2) == Some(&"first");
-                let count = if is_one { 1 } else { usize::MAX };
-                self.machine(id(1)).flush(count);
+                let is_selected = words.words.get(2) == Some(&"first");
+                let count = if is_selected { 1 } else { usize::MAX };
+                self.host(id(1)).sync(count);
                 self.drain(id(1));
             }
-            "hold" => self.machine(id(1)).is_held = true,
+            "hold" => self.host(id(1)).postpones_outputs = true,
             "drain" => {
-                self.machine(id(1)).is_held = false;
+                self.host(id(1)).postpones_outputs = false;
                 self.drain(id(1));
             }
-            "hang" => self.machine(id(1)).is_disk_hung = true,
-            "unhang" => self.machine(id(1)).is_disk_hung = false,
+            "hang" => self.host(id(1)).is_disk_hung = true,
+            "unhang" => self.host(id(1)).is_disk_hung = false,
             "cut" => self.cut(&words),
             "heal" if words.words.len() > 1 => {
                 for link in self.named_links(&words) {
@@ -226,34 +226,34 @@ impl World {
             }
             "advance" => self.advance(&words),
             "due" => {
-                let machine = self.machine(id(1));
-                machine.clock = machine.clock.max(machine.raft().deadline().unwrap());
+                let host = self.host(id(1));
+                host.clock = host.clock.max(host.raft().deadline().unwrap());
                 self.step(id(1), Input::Wake);
             }
             "timeout" => self.time_out(id(1)),
             "heartbeat" => self.heartbeat(id(1)),
-            "pause" => self.machine(id(1)).clock += time(words.word(2)).as_nanos() as u64,
+            "pause" => self.host(id(1)).clock += time(words.word(2)).as_nanos() as u64,
             "wake" => self.step(id(1), Input::Wake),
             "run" => self.run(time(words.word(1))),
             "settle" => self.with_verbosity(Verbosity::Decisions, Self::settle),
-            "crash" => self.machine(id(1)).crash(),
+            "crash" => self.host(id(1)).crash(),
             "restart" => {
-                let machine = self.machine(id(1));
-                machine.config.process += 1;
-                machine.start();
+                let host = self.host(id(1));
+                host.config.process += 1;
+                host.start();
                 self.with_verbosity(Verbosity::Nothing, |world| world.drain(id(1)));
             }
             "unmount" => {
-                let machine = self.machines.remove(&id(1)).expect("replica should exist");
-                self.unmounted.insert(id(1), machine);
+                let host = self.hosts.remove(&id(1)).expect("replica should exist");
+                self.unmounted.insert(id(1), host);
             }
             "mount" => {
-                let machine = self
+                let host = self
                     .unmounted
                     .remove(&id(1))
                     .expect("replica should be unmounted");
-                self.machines.insert(id(1), machine);
-                self.machine(id(1)).crash();
+                self.hosts.insert(id(1), host);
+                self.host(id(1)).crash();
             }
             "status" => self.status(),
             "quietly" => {
@@ -266,24 +266,24 @@ impl World {
         }
     }
 
-    pub(crate) fn with_verbosity(&mut self, verbosity: Verbosity, act: impl FnOnce(&mut Self)) {
+    pub(crate) fn with_verbosity(&mut self, verbosity: Verbosity, action: impl FnOnce(&mut Self)) {
         let before = self.verbosity;
         if before == Verbosity::All {
             self.verbosity = verbosity;
         }
-        act(self);
+        action(self);
         self.verbosity = before;
     }
 
     fn member_id(&self, id: u64) -> MemberId {
-        self.machines[&id].config.id
+        self.hosts[&id].config.id
     }
 
     fn claim(&mut self, leader: u64, joiner: u64) {
         let joiner = self.member_id(joiner);
-        let machine = self.machine(leader);
-        let now = machine.now();
-        let raft = machine.raft.as_mut().expect("replica should be running");
+        let host = self.host(leader);
+        let now = host.now();
+        let raft = host.raft.as_mut().expect("replica should be running");
         if let Err(rejection) = raft.change_membership(now, Change::Claim(joiner)) {
             let joiner = transcript::member(joiner);
             self.print(format!(
@@ -293,8 +293,8 @@ impl World {
         self.drain(leader);
     }
 
-    fn ticket(&mut self, what: &str) -> u64 {
-        self.tickets.push(what.to_owned());
+    fn ticket(&mut self, description: &str) -> u64 {
+        self.tickets.push(description.to_owned());
         self.tickets.len() as u64 - 1
     }
 
@@ -302,10 +302,10 @@ impl World {
         let id = words.id(1);
         let voters: Vec<u64> = match words.words.get(3..) {
             Some(voters) if !voters.is_empty() => voters.iter().map(|id| number(id)).collect(),
-            _ => self.machines.keys().copied().collect(),
+            _ => self.hosts.keys().copied().collect(),
         };
-        self.with_verbosity(Verbosity::Answers, |world| world.elect(id, &voters));
-        let term = self.machine(id).raft().term();
+        self.with_verbosity(Verbosity::Results, |world| world.elect(id, &voters));
+        let term = self.host(id).raft().term();
         self.print(format!("{id} becomes leader, term {term}"));
     }
 
@@ -330,17 +330,17 @@ impl World {
 
     /// Returns the number for a proposal. Each process of a replica has its own prefix.
     fn number(&self, words: &Words<'_>, ticket: u64) -> u64 {
-        let own = self.machines[&words.id(1)].prefix();
+        let own = self.hosts[&words.id(1)].prefix();
         (words.number("prefix").unwrap_or(own) << 32) + ticket + 1
     }
 
     fn needs_probe(&mut self, words: &Words<'_>) -> bool {
         let input = self.change_input(words);
-        let machine = self.machine(words.id(1));
-        let mut copy = machine.raft().clone();
-        let now = machine.now();
+        let host = self.host(words.id(1));
+        let mut copy = host.raft().clone();
+        let now = host.now();
         copy.step(now, input);
-        copy.last() > machine.raft().last() && copy.membership() == machine.raft().membership()
+        copy.last() > host.raft().last() && copy.membership() == host.raft().membership()
     }
 
     fn probe(&mut self, words: &Words<'_>) {
@@ -356,7 +356,7 @@ impl World {
     }
 
     fn change_input(&mut self, words: &Words<'_>) -> Input {
-        let directory_of = |id| Some(self.machines.get(&id)?.config.id.directory_id);
+        let directory_of = |id| Some(self.hosts.get(&id)?.config.id.directory_id);
         let changes = words.words[2..].iter();
         let changes: Vec<Change> = changes.map(|word| change(word, directory_of)).collect();
         let ticket = self.ticket(&words.words[2..].join(" "));
@@ -381,11 +381,11 @@ impl World {
                 urgent.into()
             }
             Some(nth) => {
-                let place = number(nth) as usize - 1;
+                let offset = number(nth) as usize - 1;
                 if words.words.get(3) == Some(&"kept") {
-                    return Vec::from_iter(waiting.get(place).cloned());
+                    return Vec::from_iter(waiting.get(offset).cloned());
                 }
-                Vec::from_iter(waiting.remove(place))
+                Vec::from_iter(waiting.remove(offset))
             }
             None => std::mem::take(waiting).into(),
         }
@@ -409,7 +409,7 @@ impl World {
         }
         let (id, others): (u64, Vec<u64>) = match words.word(1).split_once('-') {
             Some((id, other)) => (number(id), vec![number(other)]),
-            None => (words.id(1), self.machines.keys().copied().collect()),
+            None => (words.id(1), self.hosts.keys().copied().collect()),
         };
         let others = others.into_iter().filter(|other| *other != id);
         others
@@ -420,13 +420,13 @@ impl World {
     /// The other clocks advance so that leader stickiness no longer applies. Those of leaders do
     /// not, so that a partitioned leader does not step down yet.
     fn time_out(&mut self, id: u64) {
-        for machine in self.machines.values_mut() {
-            if !machine.is_leader() {
-                machine.clock += machine.config.timing.election.as_nanos() as u64;
+        for host in self.hosts.values_mut() {
+            if !host.is_leader() {
+                host.clock += host.config.timing.election.as_nanos() as u64;
             }
         }
-        let machine = self.machine(id);
-        if let (Some(raft), false) = (&machine.raft, machine.is_leader()) {
+        let host = self.host(id);
+        if let (Some(raft), false) = (&host.raft, host.is_leader()) {
             // The randomized timer of a learner runs for up to three election timeouts.
             let longest = 3 * raft.election_timeout().as_nanos() as u64;
             self.wake_after(id, longest);
@@ -434,32 +434,32 @@ impl World {
     }
 
     fn heartbeat(&mut self, id: u64) {
-        let machine = self.machine(id);
-        if machine.is_leader() {
+        let host = self.host(id);
+        if host.is_leader() {
             // The next deadline may be too early, because recent entries postpone a heartbeat.
-            let interval = machine.config.timing.heartbeat.as_nanos() as u64;
+            let interval = host.config.timing.heartbeat.as_nanos() as u64;
             self.wake_after(id, interval);
         }
     }
 
     /// Wakes a replica at its next deadline, but no sooner than in `nanos`.
     fn wake_after(&mut self, id: u64, nanos: u64) {
-        let machine = self.machine(id);
-        machine.clock = (machine.clock + nanos).max(machine.raft().deadline().unwrap_or(0));
+        let host = self.host(id);
+        host.clock = (host.clock + nanos).max(host.raft().deadline().unwrap_or(0));
         self.step(id, Input::Wake);
     }
 
     fn advance(&mut self, words: &Words<'_>) {
-        let by = time(words.word(2)).as_nanos() as u64;
+        let nanos = time(words.word(2)).as_nanos() as u64;
         let ids: Vec<u64> = match words.word(1) {
-            "all" => self.machines.keys().copied().collect(),
+            "all" => self.hosts.keys().copied().collect(),
             id => vec![number(id)],
         };
-        self.pass(by, &ids, |_| {});
+        self.pass(nanos, &ids, |_| {});
     }
 
     fn run(&mut self, time: Duration) {
-        let ids: Vec<u64> = self.machines.keys().copied().collect();
+        let ids: Vec<u64> = self.hosts.keys().copied().collect();
         self.with_verbosity(Verbosity::Decisions, |world| {
             world.settle();
             world.pass(time.as_nanos() as u64, &ids, Self::settle);
@@ -467,33 +467,35 @@ impl World {
     }
 
     /// Advances the clocks of `ids` in lockstep, waking each replica at its deadlines.
-    fn pass(&mut self, by: u64, ids: &[u64], after: impl Fn(&mut Self)) {
-        let mut left = by;
+    fn pass(&mut self, nanos: u64, ids: &[u64], after: impl Fn(&mut Self)) {
+        let mut remaining = nanos;
         loop {
             let until = |id: &u64| {
-                let machine = &self.machines[id];
-                let deadline = machine.raft.as_ref().and_then(|raft| raft.deadline());
-                deadline.map_or(left + 1, |deadline| deadline.saturating_sub(machine.clock))
+                let host = &self.hosts[id];
+                let deadline = host.raft.as_ref().and_then(|raft| raft.deadline());
+                deadline.map_or(remaining + 1, |deadline| {
+                    deadline.saturating_sub(host.clock)
+                })
             };
             let next = ids.iter().map(|id| (until(id), *id)).min();
             let (wait, first) = next.expect("cluster should not be empty");
-            let passed = wait.min(left);
-            ids.iter().for_each(|&id| self.machine(id).clock += passed);
-            if wait > left {
+            let elapsed = wait.min(remaining);
+            ids.iter().for_each(|&id| self.host(id).clock += elapsed);
+            if wait > remaining {
                 return;
             }
-            left -= passed;
+            remaining -= elapsed;
             self.step(first, Input::Wake);
             after(self);
         }
     }
 
     fn status(&mut self) {
-        let ids: Vec<u64> = self.machines.keys().copied().collect();
+        let ids: Vec<u64> = self.hosts.keys().copied().collect();
         for id in ids {
-            let machine = &self.machines[&id];
-            let Some(raft) = &machine.raft else {
-                let state = if machine.is_joining {
+            let host = &self.hosts[&id];
+            let Some(raft) = &host.raft else {
+                let state = if host.is_joining {
                     "is joining"
                 } else {
                     "crashed"
@@ -501,7 +503,7 @@ impl World {
                 self.print(format!("{id} {state}"));
                 continue;
             };
-            let part = match (raft.state(), raft.leader()) {
+            let role = match (raft.state(), raft.leader()) {
                 (State::Leader, _) => "leader".to_owned(),
                 (State::Follower, Some(leader)) => format!("follows {}", leader.replica),
                 (State::Follower, None) => "has no leader".to_owned(),
@@ -516,7 +518,7 @@ impl World {
             let committed = raft.commit_index();
             let durable = raft.durable_index();
             let line = format!(
-                "{id} {part}, term {term}, log {log}, durable {durable}, committed {committed}"
+                "{id} {role}, term {term}, log {log}, durable {durable}, committed {committed}"
             );
             self.print(line);
         }

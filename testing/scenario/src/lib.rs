@@ -8,7 +8,7 @@
 mod bootstrap;
 mod checks;
 mod command;
-mod machine;
+mod host;
 mod parse;
 mod script;
 mod transcript;

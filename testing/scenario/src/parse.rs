@@ -15,7 +15,7 @@ pub struct Words<'a> {
 }
 
 impl<'a> Words<'a> {
-    pub fn of(line: &'a str) -> Self {
+    pub fn parse(line: &'a str) -> Self {
         let (options, words) = line.split_whitespace().partition(|word| word.contains('='));
         let options: Vec<&str> = options;
         let options = options.iter().filter_map(|word| word.split_once('='));
@@ -25,15 +25,15 @@ impl<'a> Words<'a> {
         }
     }
 
-    pub fn word(&self, place: usize) -> &'a str {
+    pub fn word(&self, offset: usize) -> &'a str {
         self.words
-            .get(place)
+            .get(offset)
             .copied()
             .unwrap_or_else(|| panic!("missing argument in {:?}", self.words))
     }
 
-    pub fn id(&self, place: usize) -> u64 {
-        number(self.word(place))
+    pub fn id(&self, offset: usize) -> u64 {
+        number(self.word(offset))
     }
 
     pub fn link(&self) -> (u64, u64) {

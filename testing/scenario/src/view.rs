@@ -2,7 +2,7 @@
 
 use littleraft_core::{Entry, EntryKind, LogId, Raft, ReplicaId, State};
 
-use crate::machine::Machine;
+use crate::host::Host;
 use crate::transcript;
 use crate::world::World;
 
@@ -55,8 +55,8 @@ pub struct MessageView {
 impl World {
     /// Returns the state of each replica, in the order of their IDs.
     pub fn replicas(&self) -> Vec<ReplicaView> {
-        let machines = self.machines.iter();
-        machines.map(|(id, host)| replica(*id, host)).collect()
+        let hosts = self.hosts.iter();
+        hosts.map(|(id, host)| replica(*id, host)).collect()
     }
 
     /// Returns the pending messages, link by link.
@@ -79,15 +79,15 @@ impl World {
     }
 }
 
-fn replica(id: u64, machine: &Machine) -> ReplicaView {
-    let disk = machine.disk_after_writes();
-    let raft = machine.raft.as_ref();
+fn replica(id: u64, host: &Host) -> ReplicaView {
+    let disk = host.disk_after_writes();
+    let raft = host.raft.as_ref();
     let last = disk.last().index;
     ReplicaView {
         id,
         state: raft.map(Raft::state),
         is_voter: disk.membership().is_voter(ReplicaId(id)),
-        is_disk_hung: machine.is_disk_hung,
+        is_disk_hung: host.is_disk_hung,
         term: raft.map_or(disk.hard_state.current_term, Raft::term),
         vote: disk.hard_state.voted_for.map(|vote| vote.replica.0),
         snapshot: disk.base.position.index,

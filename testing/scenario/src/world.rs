@@ -6,7 +6,7 @@ use littleraft_core::message::{Body, MessageClass};
 use littleraft_core::{Apply, IgnoreReason, Input, MemberId, Message, RaftEvent, ReadRound, State};
 
 use crate::checks::{Commit, Property, Violation};
-use crate::machine::Machine;
+use crate::host::Host;
 use crate::transcript;
 
 /// The level of detail of the transcript.
@@ -18,7 +18,7 @@ pub enum Verbosity {
     /// messages.
     Decisions,
     /// Only the results of proposals and reads.
-    Answers,
+    Results,
     Nothing,
 }
 
@@ -32,27 +32,27 @@ impl Rounds {
             return String::new();
         }
         let known = self.0.iter().position(|&known| known == round);
-        let place = known.unwrap_or_else(|| {
+        let offset = known.unwrap_or_else(|| {
             self.0.push(round);
             self.0.len() - 1
         });
-        format!(", read round {}", place + 1)
+        format!(", read round {}", offset + 1)
     }
 }
 
 /// A simulated cluster. It is empty until [`run_command`](Self::run_command) starts one.
 #[derive(Default)]
 pub struct World {
-    pub(crate) machines: BTreeMap<u64, Machine>,
+    pub(crate) hosts: BTreeMap<u64, Host>,
     /// The data directories that `unmount` has put aside.
-    pub(crate) unmounted: BTreeMap<u64, Machine>,
+    pub(crate) unmounted: BTreeMap<u64, Host>,
     pub(crate) links: BTreeMap<(u64, u64), VecDeque<Message>>,
     /// Links that drop all messages.
     pub(crate) cut: BTreeSet<(u64, u64)>,
     /// Links that drop bulk messages.
     pub(crate) cut_bulk: BTreeSet<(u64, u64)>,
     /// Copies of messages for the `replay` command.
-    pub(crate) kept: BTreeMap<String, Vec<Message>>,
+    pub(crate) copies: BTreeMap<String, Vec<Message>>,
     pub(crate) verbosity: Verbosity,
     /// The description of each proposal or read, by ticket.
     pub(crate) tickets: Vec<String>,
@@ -67,26 +67,26 @@ pub struct World {
     pub(crate) committed: BTreeMap<u64, Commit>,
     pub(crate) leaders: BTreeMap<u64, MemberId>,
     /// The replica that still has committed entries that all other replicas have lost.
-    pub(crate) keeps_lost_entries: Option<u64>,
+    pub(crate) retains_lost_entries: Option<u64>,
 }
 
 impl World {
     /// Returns the transcript since the last call, with identical messages merged into one line.
     pub fn take_transcript(&mut self) -> Vec<String> {
         let lines = std::mem::take(&mut self.transcript);
-        let mut said: Vec<(&String, usize)> = Vec::new();
+        let mut merged: Vec<(&String, usize)> = Vec::new();
         for line in &lines {
-            let before = said.iter_mut().find(|(other, _)| *other == line);
+            let before = merged.iter_mut().find(|(other, _)| *other == line);
             match before {
                 Some((_, times)) if line.contains(" -> ") => *times += 1,
-                _ => said.push((line, 1)),
+                _ => merged.push((line, 1)),
             }
         }
-        let said = said.into_iter().map(|(line, times)| match times {
+        let merged = merged.into_iter().map(|(line, times)| match times {
             1 => line.clone(),
             times => format!("{line}  ({times} times)"),
         });
-        said.collect()
+        merged.collect()
     }
 
     /// Returns the first violation of each property, in the order in which they occurred.
@@ -103,9 +103,9 @@ impl World {
         }
     }
 
-    pub(crate) fn machine(&mut self, id: u64) -> &mut Machine {
-        let machine = self.machines.get_mut(&id);
-        machine.unwrap_or_else(|| panic!("there is no replica {id}"))
+    pub(crate) fn host(&mut self, id: u64) -> &mut Host {
+        let host = self.hosts.get_mut(&id);
+        host.unwrap_or_else(|| panic!("there is no replica {id}"))
     }
 
     pub(crate) fn print(&mut self, line: String) {
@@ -114,7 +114,7 @@ impl World {
         }
     }
 
-    fn print_answer(&mut self, line: String) {
+    fn print_result(&mut self, line: String) {
         if self.verbosity != Verbosity::Nothing {
             self.transcript.push(line);
         }
@@ -128,15 +128,15 @@ impl World {
 
     /// Passes an input to a replica and processes its outputs.
     pub(crate) fn step(&mut self, id: u64, input: Input) {
-        self.machine(id).step(input);
+        self.host(id).step(input);
         self.drain(id);
     }
 
     /// Processes a replica's outputs until there are none left. The `hold` command postpones the
     /// processing.
     pub(crate) fn drain(&mut self, id: u64) {
-        let machine = self.machine(id);
-        if machine.raft.is_none() || std::mem::take(&mut machine.is_held) {
+        let host = self.host(id);
+        if host.raft.is_none() || std::mem::take(&mut host.postpones_outputs) {
             return;
         }
         while self.drain_once(id) {}
@@ -146,15 +146,15 @@ impl World {
     }
 
     fn drain_once(&mut self, id: u64) -> bool {
-        if let Some(reply) = self.machine(id).acknowledgement.take() {
+        if let Some(reply) = self.host(id).acknowledgement.take() {
             self.send(*reply);
         }
-        let before = self.machine(id).disk_after_writes().hard_state;
-        let outputs = self.machine(id).outputs();
+        let before = self.host(id).disk_after_writes().hard_state;
+        let outputs = self.host(id).outputs();
         let mut inputs = Vec::new();
         // Omit `FollowerMatched`, which every new leader reports for every follower.
-        let is_told = |event: &&RaftEvent| !matches!(event, RaftEvent::FollowerMatched(_));
-        for event in outputs.events.iter().filter(is_told) {
+        let is_shown = |event: &&RaftEvent| !matches!(event, RaftEvent::FollowerMatched(_));
+        for event in outputs.events.iter().filter(is_shown) {
             let line = format!("{id} {}", transcript::event(event));
             match event {
                 RaftEvent::FollowerMatched(_) => {}
@@ -166,7 +166,7 @@ impl World {
         }
         let mut proposed = Vec::new();
         if let Some(write) = outputs.write {
-            let prefix = self.machine(id).prefix();
+            let prefix = self.host(id).prefix();
             let own = write
                 .entries
                 .iter()
@@ -174,7 +174,7 @@ impl World {
             proposed.extend(own.map(|entry| (entry.proposal, Ok(entry.position))));
             let known = (before.current_term, before.voted_for);
             self.print_detail(format!("{id} disk   {}", transcript::write(&write, known)));
-            self.machine(id)
+            self.host(id)
                 .writes
                 .push_back((write, outputs.acknowledgement));
         }
@@ -183,46 +183,46 @@ impl World {
         }
         let rejected = outputs.rejected.into_iter();
         proposed.extend(rejected.map(|(number, rejection)| (number, Err(rejection))));
-        for (number, answer) in proposed {
-            let what = self.tickets[number as u32 as usize - 1].clone();
-            self.print_answer(match answer {
-                Ok(position) => format!("{id} proposed {what} at {position}"),
+        for (number, outcome) in proposed {
+            let description = self.tickets[number as u32 as usize - 1].clone();
+            self.print_result(match outcome {
+                Ok(position) => format!("{id} proposed {description} at {position}"),
                 Err(rejection) => format!(
-                    "{id} proposed {what}: {}",
+                    "{id} proposed {description}: {}",
                     transcript::rejection(&rejection)
                 ),
             });
         }
-        for (ticket, answer) in outputs.reads {
-            let what = self.tickets[ticket as usize].clone();
-            self.print_answer(match &answer {
-                Ok(index) => format!("{id} reads {what} once {index} is applied"),
-                Err(rejection) => format!("{id} reads {what}: {rejection:?}"),
+        for (ticket, outcome) in outputs.reads {
+            let description = self.tickets[ticket as usize].clone();
+            self.print_result(match &outcome {
+                Ok(index) => format!("{id} reads {description} once {index} is applied"),
+                Err(rejection) => format!("{id} reads {description}: {rejection:?}"),
             });
-            if let Ok(index) = answer {
+            if let Ok(index) = outcome {
                 self.check_read(id, ticket, index);
             }
         }
         for query in outputs.queries {
-            let what = transcript::payload(&query.query);
+            let description = transcript::payload(&query.query);
             let from = query.from.replica;
             let index = query.index;
-            self.print_answer(format!(
-                "{id} handles query {what} from {from} once {index} is applied"
+            self.print_result(format!(
+                "{id} handles query {description} from {from} once {index} is applied"
             ));
-            self.machine(id).queries.push_back(query);
+            self.host(id).queries.push_back(query);
         }
-        for (ticket, answer) in outputs.query_responses {
-            let what = self.tickets[ticket as usize].clone();
-            self.print_answer(format!(
-                "{id} gets the response to {what}: {}",
-                transcript::payload(&answer.expect("query should succeed"))
+        for (ticket, response) in outputs.query_responses {
+            let description = self.tickets[ticket as usize].clone();
+            self.print_result(format!(
+                "{id} gets the response to {description}: {}",
+                transcript::payload(&response.expect("query should succeed"))
             ));
         }
         if let Some(base) = outputs.install {
             self.print(format!("{id} installs snapshot {}", base.position));
             let index = base.position.index;
-            inputs.extend(self.machine(id).report_applied(index));
+            inputs.extend(self.host(id).report_applied(index));
         }
         self.show_committed(id);
         inputs.extend(self.apply(id, outputs.apply));
@@ -232,26 +232,26 @@ impl World {
             let to = fetch.to;
             let follower = transcript::member(to);
             self.print_detail(format!("{id} fetches {first}-{last} for {follower}"));
-            let machine = self.machine(id);
-            if !machine.is_disk_hung {
-                let entries = if machine.is_log_unreadable {
+            let host = self.host(id);
+            if !host.is_disk_hung {
+                let entries = if host.is_log_unreadable {
                     Vec::new()
                 } else {
-                    machine.disk_after_writes().read(first, last)
+                    host.disk_after_writes().read(first, last)
                 };
                 inputs.push(Input::Fetched(to, entries));
             }
         }
-        for snapshot in self.machine(id).snapshots_due() {
+        for snapshot in self.host(id).snapshots_due() {
             self.send(snapshot);
         }
         let stored = outputs.chunks.into_iter();
         inputs.extend(stored.map(|(_, chunk)| Input::SnapshotStored(chunk.base)));
-        let is_more = !inputs.is_empty();
+        let has_inputs = !inputs.is_empty();
         for input in inputs {
-            self.machine(id).step(input);
+            self.host(id).step(input);
         }
-        is_more
+        has_inputs
     }
 
     fn apply(&mut self, id: u64, apply: Apply) -> Option<Input> {
@@ -259,7 +259,7 @@ impl World {
             Apply::Nothing => return None,
             Apply::Entries(runs) => runs.concat(),
             Apply::Stored { first, last } => {
-                let entries = self.machine(id).disk.read(first, last);
+                let entries = self.host(id).disk.read(first, last);
                 assert_eq!(
                     entries.len() as u64,
                     last + 1 - first,
@@ -274,26 +274,26 @@ impl World {
             }
         }
         let index = entries.last()?.position.index;
-        self.machine(id).report_applied(index)
+        self.host(id).report_applied(index)
     }
 
     fn show_committed(&mut self, id: u64) {
-        let machine = self.machine(id);
-        let committed = machine.raft().commit_index();
-        if machine.shown_committed != committed {
-            machine.shown_committed = committed;
+        let host = self.host(id);
+        let committed = host.raft().commit_index();
+        if host.shown_committed != committed {
+            host.shown_committed = committed;
             self.print(format!("{id} committed {committed}"));
         }
     }
 
     fn send(&mut self, message: Message) {
         let link = (message.from.replica.0, message.to.replica.0);
-        let said = transcript::message(&message, &mut self.rounds);
+        let text = transcript::message(&message, &mut self.rounds);
         let is_bulk = message.class() == MessageClass::Bulk && self.cut_bulk.contains(&link);
         let lost = self.cut.contains(&link) || is_bulk;
         if !lost {
             let [from, to] = [message.from, message.to].map(transcript::member);
-            self.print_detail(format!("{from} -> {to}   {said}"));
+            self.print_detail(format!("{from} -> {to}   {text}"));
         }
         self.check_persisted(&message);
         if !lost {
@@ -302,18 +302,18 @@ impl World {
     }
 
     pub(crate) fn deliver(&mut self, to: u64, message: Message) {
-        if self.machines.contains_key(&to) {
+        if self.hosts.contains_key(&to) {
             self.step(to, Input::Message(message.into()));
         }
     }
 
     /// Delivers the selected pending messages, link by link. Returns whether any message was
     /// delivered.
-    pub(crate) fn deliver_all(&mut self, wanted: impl Fn(&Message) -> bool) -> bool {
+    pub(crate) fn deliver_all(&mut self, is_selected: impl Fn(&Message) -> bool) -> bool {
         let mut delivered = false;
         for link in self.links.keys().copied().collect::<Vec<_>>() {
             let waiting = std::mem::take(self.links.get_mut(&link).expect("link should exist"));
-            let (now, later) = waiting.into_iter().partition(&wanted);
+            let (now, later) = waiting.into_iter().partition(&is_selected);
             *self.links.get_mut(&link).expect("link should exist") = later;
             for message in now as VecDeque<Message> {
                 delivered = true;
@@ -338,26 +338,26 @@ impl World {
     }
 
     pub(crate) fn sync_if_automatic(&mut self) {
-        while self.syncs_automatically && self.flush_some(|_| true) {}
+        while self.syncs_automatically && self.sync_some(|_| true) {}
     }
 
-    fn flush_some(&mut self, wanted: impl Fn(u64) -> bool) -> bool {
-        let mut flushed = false;
-        let ids: Vec<u64> = self.machines.keys().copied().collect();
-        for id in ids.into_iter().filter(|id| wanted(*id)) {
-            let machine = self.machine(id);
-            if machine.raft.is_some() && !machine.writes.is_empty() && !machine.is_disk_hung {
-                flushed = true;
-                machine.flush(usize::MAX);
+    fn sync_some(&mut self, is_selected: impl Fn(u64) -> bool) -> bool {
+        let mut has_synced = false;
+        let ids: Vec<u64> = self.hosts.keys().copied().collect();
+        for id in ids.into_iter().filter(|id| is_selected(*id)) {
+            let host = self.host(id);
+            if host.raft.is_some() && !host.writes.is_empty() && !host.is_disk_hung {
+                has_synced = true;
+                host.sync(usize::MAX);
                 self.drain(id);
             }
         }
-        flushed
+        has_synced
     }
 
     /// Delivers messages and syncs writes until none are pending.
     pub(crate) fn settle(&mut self) {
-        self.until_idle(|world| world.deliver_all(|_| true) | world.flush_some(|_| true));
+        self.until_idle(|world| world.deliver_all(|_| true) | world.sync_some(|_| true));
     }
 
     /// Repeats `round` until it returns `false`. With a bug, replicas may never stop replying to
@@ -370,29 +370,34 @@ impl World {
     /// Elects `id` with the votes of `voters`. The voters' clocks are first advanced by an election
     /// timeout, so that leader stickiness no longer applies.
     pub(crate) fn elect(&mut self, id: u64, voters: &[u64]) {
-        let is_vote =
-            |m: &Message| matches!(m.body, Body::RequestVote(_) | Body::RequestVoteReply(_));
-        let is_asked = |id| voters.contains(&id);
-        let is_ballot =
-            |m: &Message| is_vote(m) && (is_asked(m.from.replica.0) || is_asked(m.to.replica.0));
+        let is_vote = |message: &Message| {
+            matches!(
+                message.body,
+                Body::RequestVote(_) | Body::RequestVoteReply(_)
+            )
+        };
+        let is_voter = |id| voters.contains(&id);
+        let involves_voters = |message: &Message| {
+            is_vote(message) && (is_voter(message.from.replica.0) || is_voter(message.to.replica.0))
+        };
         for &voter in voters {
-            let machine = self.machine(voter);
-            machine.clock += machine.config.timing.election.as_nanos() as u64;
+            let host = self.host(voter);
+            host.clock += host.config.timing.election.as_nanos() as u64;
         }
         // The candidate may first have to discover the current term from a rejection.
         for _ in 0..3 {
-            let machine = self.machine(id);
-            machine.clock = machine.clock.max(machine.raft().deadline().unwrap());
+            let host = self.host(id);
+            host.clock = host.clock.max(host.raft().deadline().unwrap());
             self.step(id, Input::Wake);
-            while self.machines[&id].raft().state() != State::Leader
-                && (self.deliver_all(is_ballot) || self.flush_some(|m| m == id || is_asked(m)))
-            {
-            }
-            if self.machines[&id].raft().state() == State::Leader {
+            while self.hosts[&id].raft().state() != State::Leader
+                && (self.deliver_all(involves_voters)
+                    || self.sync_some(|other| other == id || is_voter(other)))
+            {}
+            if self.hosts[&id].raft().state() == State::Leader {
                 break;
             }
         }
-        let state = self.machines[&id].raft().state();
+        let state = self.hosts[&id].raft().state();
         assert_eq!(state, State::Leader, "{id} was not elected by {voters:?}");
         for link in self.links.values_mut() {
             link.retain(|message| !is_vote(message));

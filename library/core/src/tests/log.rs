@@ -31,8 +31,8 @@ fn empty() -> Log {
 
 fn with(terms: &[u64]) -> Log {
     let mut log = empty();
-    for (place, &term) in terms.iter().enumerate() {
-        log.append(entry(place as u64 + 1, term, 0));
+    for (offset, &term) in terms.iter().enumerate() {
+        log.append(entry(offset as u64 + 1, term, 0));
     }
     log
 }
@@ -353,7 +353,7 @@ fn latest_timestamp_survives_eviction() {
 
 #[test]
 fn snapshot_metadata_keeps_recent_terms_across_compactions() {
-    let terms: Vec<u64> = (0..60).map(|place| 1 + place / 2).collect();
+    let terms: Vec<u64> = (0..60).map(|offset| 1 + offset / 2).collect();
     let mut log = with(&terms);
     let mut applied = SnapshotMeta::default();
     for index in 1..=60 {

@@ -68,8 +68,8 @@ impl TestReplica {
             inputs.extend(out.write.map(|write| Input::Synced(write.id)));
             inputs.extend(out.apply.last().map(Input::Applied));
             self.chunks += out.chunks.len();
-            let whole = out.chunks.into_iter().filter(|(_, chunk)| chunk.done);
-            inputs.extend(whole.map(|(_, chunk)| Input::SnapshotStored(chunk.base)));
+            let complete = out.chunks.into_iter().filter(|(_, chunk)| chunk.done);
+            inputs.extend(complete.map(|(_, chunk)| Input::SnapshotStored(chunk.base)));
             // Every read from storage fails.
             inputs.extend(
                 out.fetch
@@ -136,18 +136,18 @@ fn entry(index: u64, term: u64) -> Entry {
     }
 }
 
-fn append(prev: LogId, entries: Vec<Entry>) -> Body {
-    append_and_commit(prev, entries, 0)
+fn append(prev_log: LogId, entries: Vec<Entry>) -> Body {
+    append_and_commit(prev_log, entries, 0)
 }
 
-fn append_and_commit(prev: LogId, entries: Vec<Entry>, committed: u64) -> Body {
+fn append_and_commit(prev_log: LogId, entries: Vec<Entry>, leader_commit: u64) -> Body {
     Body::AppendEntries(AppendEntries {
         header: RequestHeader {
             rpc_id: RpcId(1),
             ..RequestHeader::default()
         },
-        prev_log: prev,
-        leader_commit: Index(committed),
+        prev_log,
+        leader_commit: Index(leader_commit),
         compact_to: Index::ZERO,
         time: 0,
         acknowledged: None,
@@ -179,18 +179,18 @@ fn malformed_entries_are_not_appended() {
         ("a term above the leader's", at(3, 5), vec![entry(4, 6)]),
         ("the maximum index", at(u64::MAX, 5), vec![entry(0, 5)]),
     ];
-    for (what, prev, entries) in cases {
+    for (case, prev_log, entries) in cases {
         let mut replica = TestReplica::following();
         replica.sent.clear();
-        replica.receive(2, 5, append(prev, entries.clone()));
-        assert_eq!(replica.raft.last(), at(3, 5), "{what}");
+        replica.receive(2, 5, append(prev_log, entries.clone()));
+        assert_eq!(replica.raft.last(), at(3, 5), "{case}");
         let acknowledged = replica.sent.iter().any(|message| {
             let Body::AppendEntriesReply(reply) = &message.body else {
                 return false;
             };
             matches!(reply.outcome, AppendOutcome::Matched(index) if index > Index(3))
         });
-        assert!(!acknowledged, "{what}");
+        assert!(!acknowledged, "{case}");
         replica.raft.check_invariants();
     }
 }
@@ -286,7 +286,7 @@ fn invalid_snapshot_is_not_stored() {
 /// timeouts would effectively disable heartbeats.
 #[test]
 fn invalid_membership_is_not_appended() {
-    let possible = voters(1..=3);
+    let valid = voters(1..=3);
     let never = Duration::from_nanos(u64::MAX);
     let timing = Timing {
         heartbeat: never,
@@ -294,25 +294,25 @@ fn invalid_membership_is_not_appended() {
     };
     let version = u64::MAX;
     let timing = Some(timing);
-    for impossible in [
+    for invalid in [
         Membership {
             version,
-            ..possible.clone()
+            ..valid.clone()
         },
         Membership {
             timing,
-            ..possible.clone()
+            ..valid.clone()
         },
     ] {
         let mut replica = TestReplica::following();
         let entry = Entry {
             kind: EntryKind::Membership,
-            payload: impossible.to_bytes(),
+            payload: invalid.to_bytes(),
             ..entry(4, 5)
         };
         replica.receive(2, 5, append(LogId::new(3, 5), vec![entry]));
         assert_eq!(replica.raft.last(), LogId::new(3, 5));
-        assert_ne!(replica.raft.membership(), &impossible);
+        assert_ne!(replica.raft.membership(), &invalid);
         assert!(replica.raft.deadline().unwrap() < 10 * SECOND);
     }
 }
@@ -358,25 +358,25 @@ impl Any {
             Some(Body::Query(number, _)) => *number,
             _ => self.number(1),
         };
-        let ballots = [VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer];
+        let kinds = [VoteKind::PreVote, VoteKind::Vote, VoteKind::Transfer];
         match self.below(12) {
             0 => Body::RequestVote(RequestVote {
                 rpc_id: RpcId(number),
-                kind: ballots[self.below(3) as usize],
+                kind: kinds[self.below(3) as usize],
                 last_log: self.position(raft),
                 sent_at: Instant::ZERO,
                 timeout_estimate: Duration::ZERO,
             }),
             1 => Body::RequestVoteReply(RequestVoteReply {
                 rpc_id: RpcId(number),
-                kind: ballots[self.below(3) as usize],
+                kind: kinds[self.below(3) as usize],
                 vote_granted: self.below(4) > 0,
                 sent_at: Instant::ZERO,
             }),
             2 | 3 => {
-                let prev = self.position(raft);
-                let terms = self.number(prev.term);
-                let follow = prev.index.wrapping_add(1);
+                let prev_log = self.position(raft);
+                let term = self.number(prev_log.term);
+                let next_index = prev_log.index.wrapping_add(1);
                 Body::AppendEntries(AppendEntries {
                     header: RequestHeader {
                         rpc_id: RpcId(number),
@@ -385,13 +385,13 @@ impl Any {
                         timeout_estimate: Duration::ZERO,
                         transfer_allowance: Duration::ZERO,
                     },
-                    prev_log: prev,
+                    prev_log,
                     leader_commit: Index(self.number(last)),
                     compact_to: Index(self.number(last)),
                     time: 0,
                     acknowledged: (self.below(4) == 0).then(|| self.number(last)).map(Index),
                     entries: (0..self.below(3))
-                        .map(|more| entry(follow.wrapping_add(more), terms))
+                        .map(|offset| entry(next_index.wrapping_add(offset), term))
                         .collect(),
                 })
             }
@@ -468,7 +468,7 @@ impl Any {
             },
             content: Content::Streamed(number),
             offset: self.number(0),
-            data: Bytes::from_static(b"piece"),
+            data: Bytes::from_static(b"chunk"),
             done: self.below(2) == 0,
         }
     }
@@ -476,7 +476,7 @@ impl Any {
 
 #[test]
 fn no_message_causes_a_panic() {
-    let mut parts = [0; 3];
+    let mut steps_by_state = [0; 3];
     for seed in 1..=1_500_u64 {
         let mut any = Any(0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(seed));
         let mut replica = match seed % 3 {
@@ -504,12 +504,15 @@ fn no_message_causes_a_panic() {
                     replica.step(Input::Message(message.into()));
                 }
             }
-            parts[match replica.raft.state() {
+            steps_by_state[match replica.raft.state() {
                 State::Leader => 0,
                 State::Follower => 1,
                 State::PreCandidate | State::Candidate => 2,
             }] += 1;
         }
     }
-    assert!(parts.iter().all(|times| *times > 1_000), "{parts:?}");
+    assert!(
+        steps_by_state.iter().all(|times| *times > 1_000),
+        "{steps_by_state:?}"
+    );
 }

@@ -73,21 +73,20 @@ fn drain(raft: &mut Raft, now: Now) -> Vec<Message> {
             apply,
             ..
         } = raft.outputs(now);
-        let is_more = write.is_some() || apply != Apply::Nothing;
+        let has_work = write.is_some() || apply != Apply::Nothing;
         messages.extend(
             sent.into_iter()
                 .chain(acknowledgement)
                 .map(|message| *message),
         );
         if let Some(write) = write {
-            let write = write.id;
-            raft.step(now, Input::Synced(write));
+            raft.step(now, Input::Synced(write.id));
         }
         if let Some(index) = apply.last() {
             raft.step(now, Input::Applied(index));
         }
         raft.check_invariants();
-        if !is_more {
+        if !has_work {
             return messages;
         }
     }
@@ -159,7 +158,7 @@ fn converge(mut first: Raft, mut second: Raft, mut messages: Vec<Message>, now: 
 /// terms are `first`, `first + 2`, and so on.
 fn runs(first: u64, runs: u64, length: u64) -> Vec<u64> {
     (0..runs * length)
-        .map(|place| first + 2 * (place / length))
+        .map(|offset| first + 2 * (offset / length))
         .collect()
 }
 
@@ -180,7 +179,7 @@ fn diverged_logs_converge_in_one_round_per_term() {
 
 #[test]
 fn one_probe_finds_the_match_in_shorter_or_longer_log() {
-    let long: Vec<u64> = (0..10_000).map(|place| 1 + place / 100).collect();
+    let long: Vec<u64> = (0..10_000).map(|offset| 1 + offset / 100).collect();
     // One round each for the probe, the first entries and the remaining entries.
     assert_eq!(rounds_to_converge(&long, &[]), 3);
     // One round for the probe and one for the entries that overwrite the end of the log.
@@ -203,30 +202,30 @@ fn stale_rejection_never_lowers_match_index() {
     let mut first = replica_of(config, &leader, at(0));
     let now = at(first.deadline().unwrap());
     let mut second = replica(2, &follower, now);
-    let mut under_way = elect(&mut first, now);
+    let mut in_flight = elect(&mut first, now);
     let mut rejections = Vec::new();
     let mut matched = 0;
-    while !under_way.is_empty() {
-        let message = under_way.remove(0);
+    while !in_flight.is_empty() {
+        let message = in_flight.remove(0);
         if message.to == member_id(3) {
             continue;
         }
         second.step(now, Input::Message(message.into()));
-        for answer in drain(&mut second, now) {
-            first.step(now, Input::Message(answer.clone().into()));
-            under_way.extend(drain(&mut first, now));
-            match outcome(&answer) {
-                AppendOutcome::Rejected { .. } => rejections.push(answer),
+        for reply in drain(&mut second, now) {
+            first.step(now, Input::Message(reply.clone().into()));
+            in_flight.extend(drain(&mut first, now));
+            match outcome(&reply) {
+                AppendOutcome::Rejected { .. } => rejections.push(reply),
                 AppendOutcome::Matched(index) => matched = matched.max(index.0),
                 AppendOutcome::Heartbeat => {}
             }
             for late in &rejections {
-                let mut again = first.clone();
-                again.step(now, Input::Message(late.clone().into()));
-                let sent = drain(&mut again, now);
+                let mut copy = first.clone();
+                copy.step(now, Input::Message(late.clone().into()));
+                let sent = drain(&mut copy, now);
                 assert!(sent.iter().all(|message| follows(message, matched)));
-                let under_way = [under_way.clone(), sent].concat();
-                converge(again, second.clone(), under_way, now);
+                let in_flight = [in_flight.clone(), sent].concat();
+                converge(copy, second.clone(), in_flight, now);
             }
         }
     }
@@ -268,17 +267,17 @@ fn invalid_timeouts_are_rejected() {
             false,
         ),
     ];
-    for (row, timing, works) in rows {
-        assert_eq!(timing.check().is_ok(), works, "{row}");
-        let mut rejecting = config(1);
-        rejecting.timing = timing;
-        let made = Raft::new(rejecting, Restored::default(), at(0));
-        assert_eq!(made.is_ok(), works, "{row}");
+    for (row, timing, is_valid) in rows {
+        assert_eq!(timing.check().is_ok(), is_valid, "{row}");
+        let mut config_under_test = config(1);
+        config_under_test.timing = timing;
+        let created = Raft::new(config_under_test, Restored::default(), at(0));
+        assert_eq!(created.is_ok(), is_valid, "{row}");
 
         let mut running = replica(1, &[1], at(0));
         running.step(at(0), Input::SetTiming(timing));
-        let kept = if works { timing } else { Timing::default() };
-        assert_eq!(running.config().timing, kept, "{row}");
+        let expected = if is_valid { timing } else { Timing::default() };
+        assert_eq!(running.config().timing, expected, "{row}");
     }
     let error = timing(80, 100).check().unwrap_err().to_string();
     assert!(error.contains("80ms") && error.contains("100ms"), "{error}");
@@ -355,9 +354,9 @@ fn fingerprints_differ_for_states_that_behave_differently() {
         fingerprint(&raft)
     };
     let leader = busy_leader(1000);
-    let mut flushed = leader.clone();
-    flushed.step(at(0), Input::Synced(3));
-    flushed.outputs(at(0));
+    let mut synced = leader.clone();
+    synced.step(at(0), Input::Synced(3));
+    synced.outputs(at(0));
     let states = [
         ("untouched", later(0, Input::Wake)),
         (
@@ -376,10 +375,10 @@ fn fingerprints_differ_for_states_that_behave_differently() {
             fingerprint(&replica(1, &[1, 2], at(1000))),
         ),
         ("leading", fingerprint(&leader)),
-        ("leading and synced", fingerprint(&flushed)),
+        ("leading and synced", fingerprint(&synced)),
     ];
-    for (place, (one, digest)) in states.iter().enumerate() {
-        for (other, other_digest) in &states[..place] {
+    for (offset, (one, digest)) in states.iter().enumerate() {
+        for (other, other_digest) in &states[..offset] {
             assert_ne!(digest, other_digest, "{one} and {other}");
         }
     }
@@ -429,8 +428,8 @@ fn pending_apply_batches_are_bounded() {
         }
     }
     assert_eq!(raft.commit_index(), raft.last().index);
-    let handed = ends.len();
-    assert!((1..10).contains(&handed), "{handed} batches are pending");
+    let pending = ends.len();
+    assert!((1..10).contains(&pending), "{pending} batches are pending");
     raft.step(now, Input::Applied(ends[0]));
     let next = raft.outputs(now).apply;
     assert_ne!(next, Apply::Nothing, "another batch should be released");

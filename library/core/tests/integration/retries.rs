@@ -45,21 +45,20 @@ fn leader(base: u64) -> (Raft, Now) {
     while raft.state() != State::Leader {
         let out = raft.outputs(now);
         if let Some(write) = out.write {
-            let write = write.id;
-            raft.step(now, Input::Synced(write));
+            raft.step(now, Input::Synced(write.id));
         }
         for message in out.messages {
-            answer(&mut raft, now, *message);
+            reply_to(&mut raft, now, *message);
         }
     }
     for message in raft.outputs(now).messages {
-        answer(&mut raft, now, *message);
+        reply_to(&mut raft, now, *message);
     }
     (raft, now)
 }
 
 /// Replies like a follower with an empty log.
-fn answer(raft: &mut Raft, now: Now, request: Message) {
+fn reply_to(raft: &mut Raft, now: Now, request: Message) {
     let reply = match request.body {
         Body::RequestVote(vote) => Body::RequestVoteReply(RequestVoteReply {
             rpc_id: vote.rpc_id,
@@ -102,7 +101,7 @@ fn failed_fetch_is_not_retried_immediately() {
 fn leader_abandons_fetch_once_follower_has_the_entries() {
     let (mut raft, now) = leader(0);
     let last = raft.last().index;
-    let mut has = |index| {
+    let mut acknowledge = |index| {
         let reply = Body::AppendEntriesReply(AppendEntriesReply {
             request: RequestHeader::default(),
             promise: Duration::ZERO,
@@ -114,8 +113,8 @@ fn leader_abandons_fetch_once_follower_has_the_entries() {
         raft.step(now, Input::Message(reply.into()));
         raft.outputs(now)
     };
-    assert_eq!(has(5).fetch.len(), 1);
-    has(last);
+    assert_eq!(acknowledge(5).fetch.len(), 1);
+    acknowledge(last);
     let proposal = Proposal::new(EntryKind::Command, 0, Bytes::new());
     raft.step(
         now,

@@ -24,9 +24,9 @@ fn divergence_is_reported_once_it_is_durable() {
     let now = replica.now();
     let raft = &mut replica.raft;
     let at = LogId::new(1, 2);
-    let writes = [LogId::default(), at].map(|prev| {
+    let writes = [LogId::default(), at].map(|prev_log| {
         let append = AppendEntries {
-            prev_log: prev,
+            prev_log,
             ..empty_append()
         };
         let mut message = from(3, Body::AppendEntries(append));
@@ -54,10 +54,10 @@ fn leader_can_correct_its_report_of_lost_entries() {
 fn leader_does_not_lower_the_position_of_the_join() {
     let joined_at = Some(LogId::new(9, 1));
     let mut replica = Replica::with(members(3), |_, state| state.lost_up_to = joined_at);
-    for (acknowledged, committed) in [(None, 8), (Some(4), 9)] {
+    for (acknowledged, leader_commit) in [(None, 8), (Some(4), 9)] {
         let append = AppendEntries {
             acknowledged: acknowledged.map(Index),
-            leader_commit: Index(committed),
+            leader_commit: Index(leader_commit),
             ..empty_append()
         };
         replica.receive(from(2, Body::AppendEntries(append)));
@@ -69,7 +69,8 @@ fn leader_does_not_lower_the_position_of_the_join() {
 fn lost_entries_do_not_change_an_existing_vote() {
     let vote = Some(member_id(3));
     let mut replica = Replica::with(members(1), |_, state| {
-        (state.current_term, state.voted_for) = (1, vote)
+        state.current_term = 1;
+        state.voted_for = vote;
     });
     replica.receive(from(2, acknowledged(Some(9))));
     assert_eq!(replica.hard_state.voted_for, vote);
@@ -88,11 +89,11 @@ fn only_a_rejection_after_the_match_lowers_the_match_index() {
     let mut leader = Replica::new(members(1)).elected();
     let matched_at = leader.clock;
     leader.clock += 1;
-    for (sent, resends) in [(matched_at, false), (matched_at + 1, true)] {
+    for (sent_at, resends) in [(matched_at, false), (matched_at + 1, true)] {
         let reply = AppendEntriesReply {
             request: RequestHeader {
                 rpc_id: RpcId(1_000),
-                sent_at: Instant::from_nanos(sent),
+                sent_at: Instant::from_nanos(sent_at),
                 read_round: ReadRound(0),
                 timeout_estimate: Duration::ZERO,
                 transfer_allowance: Duration::ZERO,
@@ -107,7 +108,7 @@ fn only_a_rejection_after_the_match_lowers_the_match_index() {
         };
         let effects = leader.receive(from(2, Body::AppendEntriesReply(reply)));
         let has_entries =
-            |body: &Body| matches!(body, Body::AppendEntries(it) if !it.entries.is_empty());
+            |body: &Body| matches!(body, Body::AppendEntries(append) if !append.entries.is_empty());
         assert_eq!(effects.sent(has_entries), resends);
     }
 }

@@ -71,12 +71,12 @@ pub struct Effects {
 }
 
 impl Effects {
-    pub fn sent(&self, is_wanted: impl Fn(&Body) -> bool) -> bool {
-        self.messages.iter().any(|message| is_wanted(&message.body))
+    pub fn sent(&self, predicate: impl Fn(&Body) -> bool) -> bool {
+        self.messages.iter().any(|message| predicate(&message.body))
     }
 
-    pub fn reported(&self, is_wanted: impl Fn(&RaftEvent) -> bool) -> bool {
-        self.events.iter().any(is_wanted)
+    pub fn reported(&self, predicate: impl Fn(&RaftEvent) -> bool) -> bool {
+        self.events.iter().any(predicate)
     }
 }
 
@@ -152,10 +152,10 @@ impl Replica {
     }
 
     /// Receives a membership entry and a commit index from replica 2.
-    pub fn append(&mut self, membership: Membership, committed: u64) {
-        let prev = self.raft.last();
+    pub fn append(&mut self, membership: Membership, leader_commit: u64) {
+        let prev_log = self.raft.last();
         let entry = Entry {
-            position: LogId::new(prev.index + 1, 1),
+            position: LogId::new(prev_log.index + 1, 1),
             proposal: 0,
             kind: EntryKind::Membership,
             time: 0,
@@ -163,8 +163,8 @@ impl Replica {
             payload: membership.to_bytes(),
         };
         let append = AppendEntries {
-            prev_log: prev,
-            leader_commit: Index(committed),
+            prev_log,
+            leader_commit: Index(leader_commit),
             entries: [entry].into(),
             ..empty_append()
         };

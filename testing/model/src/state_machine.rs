@@ -9,17 +9,17 @@ use littleraft_core::{Entry, Membership, SnapshotMeta};
 
 /// The state machine, which also serves as its own snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Machine {
+pub(crate) struct StateMachine {
     /// The position of the last applied entry, and the membership at that position.
-    pub(crate) at: SnapshotMeta,
+    pub(crate) meta: SnapshotMeta,
     /// A hash over all applied entries, in order.
     pub(crate) digest: u64,
 }
 
-impl Machine {
+impl StateMachine {
     pub(crate) fn new(initial_members: Membership) -> Self {
         Self {
-            at: SnapshotMeta {
+            meta: SnapshotMeta {
                 membership: initial_members,
                 ..SnapshotMeta::default()
             },
@@ -31,9 +31,9 @@ impl Machine {
         let mut hasher = DefaultHasher::new();
         (self.digest, entry).hash(&mut hasher);
         self.digest = hasher.finish();
-        self.at.position = entry.position;
+        self.meta.position = entry.position;
         if let Some(membership) = entry.membership() {
-            self.at.membership = membership;
+            self.meta.membership = membership;
         }
     }
 
@@ -41,7 +41,7 @@ impl Machine {
     pub(crate) fn chunk(&self) -> InstallSnapshot {
         InstallSnapshot {
             rpc_id: 0,
-            base: self.at.clone(),
+            base: self.meta.clone(),
             content: Content::Streamed(0),
             offset: 0,
             data: Bytes::copy_from_slice(&self.digest.to_le_bytes()),
@@ -49,12 +49,12 @@ impl Machine {
         }
     }
 
-    pub(crate) fn of(chunk: &InstallSnapshot) -> Self {
+    pub(crate) fn from_chunk(chunk: &InstallSnapshot) -> Self {
         let digest = chunk.data[..]
             .try_into()
             .expect("chunk should contain a digest");
         Self {
-            at: chunk.base.clone(),
+            meta: chunk.base.clone(),
             digest: u64::from_le_bytes(digest),
         }
     }

@@ -28,10 +28,10 @@ impl Disk {
         self.base.membership = committed.membership.clone();
     }
 
-    pub fn keep(&mut self, write: Write) {
+    pub fn persist(&mut self, write: Write) {
         self.hard_state = write.hard_state;
         if let Some(base) = write.base {
-            self.begin_at(*base);
+            self.compact_to(*base);
         }
         if let Some(first) = write.entries.first() {
             let first = first.position.index;
@@ -41,10 +41,10 @@ impl Disk {
         }
     }
 
-    fn begin_at(&mut self, base: SnapshotMeta) {
+    fn compact_to(&mut self, base: SnapshotMeta) {
         let LogId { index, term } = base.position;
-        let is_there = |entry: &Entry| entry.position == LogId::new(index, term);
-        if self.entries.iter().any(is_there) {
+        let is_last_entry = |entry: &Entry| entry.position == LogId::new(index, term);
+        if self.entries.iter().any(is_last_entry) {
             self.entries.retain(|entry| entry.position.index > index);
         } else {
             self.entries.clear();
@@ -72,8 +72,8 @@ impl Disk {
     }
 
     fn memberships(&self) -> Vec<Entry> {
-        let is_one = |entry: &&Entry| entry.kind == EntryKind::Membership;
-        self.entries.iter().filter(is_one).cloned().collect()
+        let is_selected = |entry: &&Entry| entry.kind == EntryKind::Membership;
+        self.entries.iter().filter(is_selected).cloned().collect()
     }
 
     /// Returns the latest membership in the log or the snapshot.
@@ -90,12 +90,12 @@ impl Disk {
     }
 
     pub fn read(&self, first: u64, last: u64) -> Vec<Entry> {
-        let wanted = |entry: &&Entry| (first..=last).contains(&entry.position.index);
-        self.entries.iter().filter(wanted).cloned().collect()
+        let is_selected = |entry: &&Entry| (first..=last).contains(&entry.position.index);
+        self.entries.iter().filter(is_selected).cloned().collect()
     }
 }
 
-pub struct Machine {
+pub struct Host {
     pub config: Config,
     /// `None` after a crash, and while the host is joining.
     pub raft: Option<Raft>,
@@ -111,7 +111,7 @@ pub struct Machine {
     pub starts: u64,
     pub is_disk_hung: bool,
     /// Whether to postpone taking the outputs after the next input.
-    pub is_held: bool,
+    pub postpones_outputs: bool,
     pub is_log_unreadable: bool,
     /// Whether the state machine waits for the `applied` command before it reports progress.
     pub is_slow: bool,
@@ -124,9 +124,9 @@ pub struct Machine {
     pub shown_committed: u64,
 }
 
-impl Machine {
+impl Host {
     pub fn new(config: Config, disk: Disk) -> Self {
-        let mut machine = Self {
+        let mut host = Self {
             config,
             raft: None,
             is_joining: false,
@@ -136,7 +136,7 @@ impl Machine {
             acknowledgement: None,
             starts: 0,
             is_disk_hung: false,
-            is_held: false,
+            postpones_outputs: false,
             is_log_unreadable: false,
             is_slow: false,
             unreported: VecDeque::new(),
@@ -144,8 +144,8 @@ impl Machine {
             snapshots_sent: BTreeMap::new(),
             shown_committed: 0,
         };
-        machine.start();
-        machine
+        host.start();
+        host
     }
 
     pub fn start(&mut self) {
@@ -174,7 +174,7 @@ impl Machine {
         self.snapshots_sent.clear();
         self.unreported.clear();
         self.queries.clear();
-        self.is_held = false;
+        self.postpones_outputs = false;
     }
 
     pub fn now(&self) -> Now {
@@ -222,17 +222,17 @@ impl Machine {
         let mut disk = self.disk.clone();
         self.writes
             .iter()
-            .for_each(|(write, _)| disk.keep(write.clone()));
+            .for_each(|(write, _)| disk.persist(write.clone()));
         disk
     }
 
-    pub fn flush(&mut self, count: usize) {
+    pub fn sync(&mut self, count: usize) {
         for _ in 0..count {
             let Some((write, reply)) = self.writes.pop_front() else {
                 return;
             };
             let number = write.id;
-            self.disk.keep(write);
+            self.disk.persist(write);
             self.acknowledgement = reply.or(self.acknowledgement.take());
             self.step(Input::Synced(number));
         }
@@ -244,13 +244,13 @@ impl Machine {
         let now = self.clock;
         let timeout = self.config.timing.election.as_nanos() as u64;
         let followers: Vec<Follower> = self.raft().followers().collect();
-        let needs_one = |id: &MemberId| {
-            let mut needy = followers
+        let needs_snapshot = |id: &MemberId| {
+            let mut lagging = followers
                 .iter()
                 .filter(|follower| follower.needs_snapshot.is_some());
-            needy.any(|follower| follower.id == *id)
+            lagging.any(|follower| follower.id == *id)
         };
-        self.snapshots_sent.retain(|id, _| needs_one(id));
+        self.snapshots_sent.retain(|id, _| needs_snapshot(id));
         let mut due = Vec::new();
         for (id, index) in followers
             .iter()
