@@ -2,7 +2,7 @@
 
 const IDLE = 'deliver all until idle';
 /** Three replicas with the leader 1, and with the committed entry 1@1. */
-const WITH_LEADER = ['group 1 2 3 sync=auto', 'timeout 1', IDLE, 'heartbeat 1', IDLE];
+const WITH_LEADER = ['cluster 1 2 3 sync=auto', 'timeout 1', IDLE, 'heartbeat 1', IDLE];
 
 export const challenges = [
   {
@@ -13,7 +13,7 @@ export const challenges = [
     goal: 'Elect two leaders in the same term.',
     hint: 'Cut links until there are two halves that cannot reach each other.',
     mutant: 'p25',
-    setup: ['group 1 2 3 4 sync=auto'],
+    setup: ['cluster 1 2 3 4 sync=auto'],
     script: [
       ['Partition the network into two halves: 1 and 2, and 3 and 4.', 'cut 1-3', 'cut 1-4', 'cut 2-3', 'cut 2-4'],
       ['Elect replica 1 with its own vote and that of replica 2.', 'timeout 1', IDLE],
@@ -82,7 +82,7 @@ export const challenges = [
     goal: 'Elect two leaders in the same term.',
     hint: 'Stall the disk of one replica, let it vote, and crash it. The second candidate must not learn of the first election, so cut the link between the two candidates.',
     mutant: 'p01',
-    setup: ['group 1 2 3 sync=auto'],
+    setup: ['cluster 1 2 3 sync=auto'],
     script: [
       ['Cut the link between 1 and 3, and stall the disk of replica 2.', 'cut 1-3', 'hang 2'],
       ['Elect replica 1. The vote of replica 2 is only in memory.', 'timeout 1', IDLE],
@@ -133,7 +133,7 @@ export const challenges = [
     hint: 'A replica with an old term has to time out twice. Elect replica 1 step by step, and let it copy 2@1 to replica 2, but not its new no-op: isolate it as soon as its commit index is 2. Which log is then more up-to-date, that of replica 2 or that of replica 3?',
     mutant: 'p22',
     setup: [
-      'group 1 2 3 sync=auto message=1', 'timeout 1', IDLE, 'heartbeat 1', IDLE, 'cut 1', 'propose 1 "x=1"', 'crash 1',
+      'cluster 1 2 3 sync=auto message=1', 'timeout 1', IDLE, 'heartbeat 1', IDLE, 'cut 1', 'propose 1 "x=1"', 'crash 1',
       'timeout 3', 'deliver all', 'deliver all', 'deliver all', 'deliver all', 'cut 3', 'crash 3', 'heal',
     ],
     script: [

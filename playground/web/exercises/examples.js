@@ -2,7 +2,7 @@
 
 const IDLE = 'deliver all until idle';
 const ROUND_TRIP = ['deliver all', 'deliver all'];
-const withLeader = ids => [`group ${ids} sync=auto`, 'timeout 1', IDLE, 'heartbeat 1', IDLE];
+const withLeader = ids => [`cluster ${ids} sync=auto`, 'timeout 1', IDLE, 'heartbeat 1', IDLE];
 
 export const examples = [
   {

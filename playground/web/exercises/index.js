@@ -16,7 +16,7 @@ const sandbox = (name, ids) => ({
   name,
   title: `A cluster of ${ids.length} replicas`,
   about: 'All rules are on, and the checks run after every step. If you violate a guarantee here with the buttons, you have found a bug.',
-  setup: [`group ${ids.join(' ')} sync=auto`],
+  setup: [`cluster ${ids.join(' ')} sync=auto`],
 });
 
 export const categories = {

@@ -4,7 +4,7 @@ export const lesson = {
   name: 'lesson',
   title: 'Lesson: how Raft works',
   about: 'Three servers, called replicas, must execute the same writes in the same order, even if one of them crashes or messages are lost. Raft achieves this by electing a leader, which decides the order. Here you control the clocks and the network. Press the highlighted button, or "Next step".',
-  setup: ['group 1 2 3 sync=auto'],
+  setup: ['cluster 1 2 3 sync=auto'],
   script: [
     ['Every replica starts as a follower, which waits for messages from a leader. There is no leader yet, so eventually one follower stops waiting: it times out. Time out replica 1.',
       'timeout 1'],

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! Setup
-//! group 1 2 3 [leader=1] [term=2] [log=1@1,2@2] [committed=2] [window=..] [window_bytes=..]
+//! cluster 1 2 3 [leader=1] [term=2] [log=1@1,2@2] [committed=2] [window=..] [window_bytes=..]
 //!     [message=..] [cache=..] [uncommitted=..] [apply=..] [lease=10s] [restarted=yes]
 //!     [witnesses=3,5] [new=yes] [imported=5@1] [sync=auto]
 //!                            starts a cluster; with `leader`, the log's last entry is the
@@ -31,7 +31,7 @@
 //! claim 1 3                  makes leader 1 give the listed id 3 to the directory on that host
 //! probe 1 remove:2           like `change`, but stops before the retry
 //! read 1 r                   starts a linearizable read named r
-//! ask 1 "x" | answer 1       sends a leader query, or responds to the oldest one
+//! query 1 "x" | respond 1    sends a leader query, or responds to the oldest one
 //! transfer 1 [to 2]          transfers leadership
 //! compact 1 5                compacts the log up to index 5
 //! timing 1 10ms 100ms        sets the heartbeat interval and the election timeout
@@ -54,9 +54,9 @@
 //! crashed 1 2                reports to 1 that 2 has probably crashed
 //!
 //! Disks and processes
-//! flushed 1 [first]          completes all pending writes of 1, or only the first
+//! synced 1 [first]           completes all pending writes of 1, or only the first
 //! hang 1 | unhang 1          stalls or resumes the disk
-//! accepting 1 no|yes         makes the disk full, or frees space
+//! disk_space 1 no|yes        makes the disk full, or frees space
 //! paused 1 yes|no            reports that an error has paused the state machine, or has ended
 //! degraded 1 yes|no          reports whether 1 would be a slow leader
 //! reading 1 fails            makes log reads from storage fail
@@ -106,7 +106,7 @@ impl World {
         let words = Words::parse(line);
         let id = |offset| words.id(offset);
         match words.word(0) {
-            "group" => self.start_cluster(&words),
+            "cluster" => self.start_cluster(&words),
             "state" => self.set_state(&words),
             "elect" => self.elect_by(&words),
             "propose" => self.propose(&words, line),
@@ -115,13 +115,13 @@ impl World {
                 self.begin_read(ticket);
                 self.step(id(1), Input::Read(ticket));
             }
-            "ask" => {
+            "query" => {
                 let text = line.split('"').nth(1).expect("query should be in quotes");
                 let ticket = self.ticket(&format!("{text:?}"));
                 let query = Bytes::copy_from_slice(text.as_bytes());
                 self.step(id(1), Input::Query(ticket, query));
             }
-            "answer" => {
+            "respond" => {
                 let query = self.host(id(1)).queries.pop_front();
                 let query = query.expect("a query should be pending");
                 let response = query.query.to_ascii_uppercase().into();
@@ -147,7 +147,7 @@ impl World {
             "compact" => self.step(id(1), Input::Compact(id(2))),
             "crashed" => self.step(id(1), Input::Crashed(self.member_id(id(2)))),
             "unreachable" => self.step(id(1), Input::Unreachable(self.member_id(id(2)))),
-            "accepting" => self.step(id(1), Input::HasDiskSpace(words.word(2) == "yes")),
+            "disk_space" => self.step(id(1), Input::HasDiskSpace(words.word(2) == "yes")),
             "paused" => self.step(id(1), Input::ApplyPaused(words.word(2) == "yes")),
             "degraded" => self.step(id(1), Input::Slow(words.word(2) == "yes")),
             "peers" => {
@@ -200,7 +200,7 @@ impl World {
                     self.deliver(message.to.replica.0, altered(message, &words));
                 }
             }
-            "flushed" => {
+            "synced" => {
                 let is_selected = words.words.get(2) == Some(&"first");
                 let count = if is_selected { 1 } else { usize::MAX };
                 self.host(id(1)).sync(count);

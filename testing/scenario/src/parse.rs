@@ -159,7 +159,7 @@ pub fn altered(mut message: Message, words: &Words<'_>) -> Message {
         append.acknowledged = acknowledged.or(append.acknowledged);
     }
     if let Body::AppendEntriesReply(reply) = &mut message.body {
-        set(&mut reply.request.rpc_id.0, "answers");
+        set(&mut reply.request.rpc_id.0, "rpc_id");
     }
     set(&mut message.term, "term");
     set(&mut message.from.directory_id, "directory_id");
