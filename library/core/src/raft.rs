@@ -30,9 +30,10 @@ use crate::{
 ///
 /// let identity = Identity { cluster: 9, replica: ReplicaId(1), directory_id: 5 };
 /// let member = Member { directory_id: Some(5), ..Member::voter(1, "localhost:7001") };
-/// let base = SnapshotMeta { membership: Membership::initial([member]), ..SnapshotMeta::default()
-/// }; let restored = Restored { base, ..Restored::default() }; let mut raft =
-/// Raft::new(Config::new(&identity, 7), restored, Now::default()).unwrap();
+/// let membership = Membership::initial([member]);
+/// let base = SnapshotMeta { membership, ..SnapshotMeta::default() };
+/// let restored = Restored { base, ..Restored::default() };
+/// let mut raft = Raft::new(Config::new(&identity, 7), restored, Now::default()).unwrap();
 ///
 /// // The only member of a cluster elects itself as soon as its vote is durable.
 /// let now = Now { monotonic: raft.deadline().unwrap(), wall: 0 };
