@@ -6,6 +6,9 @@ use crate::Config;
 use crate::time::nanos;
 
 /// A SplitMix64 generator, which produces the same sequence on every platform.
+///
+/// The sequence must not change, because the simulator's seeds depend on it. A generator from
+/// another crate could change it in any release.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Random(pub(crate) u64);
 

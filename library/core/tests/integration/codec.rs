@@ -16,19 +16,20 @@ use littleraft_core::{
 };
 
 /// A generator of random values of all types.
-struct Any(u64);
+struct Any(fastrand::Rng);
 
 impl Any {
+    fn with_seed(seed: u64) -> Self {
+        Self(fastrand::Rng::with_seed(seed))
+    }
+
     fn number(&mut self) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
         // Include the extremes as well as small and large numbers.
-        match self.0 % 5 {
+        match self.0.u8(..5) {
             0 => 0,
             1 => u64::MAX,
-            2 => self.0 >> 56,
-            _ => self.0,
+            2 => self.0.u64(..256),
+            _ => self.0.u64(..),
         }
     }
 
@@ -390,7 +391,7 @@ fn check_round_trip<T: Codec + PartialEq + std::fmt::Debug>(value: &T) {
 
 #[test]
 fn values_round_trip() {
-    let mut any = Any(1);
+    let mut any = Any::with_seed(1);
     for _ in 0..3000 {
         check_round_trip(&any.message());
         check_round_trip(&any.entry());
@@ -415,7 +416,7 @@ fn values_round_trip() {
 
 #[test]
 fn message_size_estimate_is_an_upper_bound() {
-    let mut any = Any(2);
+    let mut any = Any::with_seed(2);
     for _ in 0..3000 {
         let message = any.message();
         assert!(
@@ -429,7 +430,7 @@ fn message_size_estimate_is_an_upper_bound() {
 
 #[test]
 fn truncated_bytes_are_an_error() {
-    let mut any = Any(3);
+    let mut any = Any::with_seed(3);
     for _ in 0..300 {
         let bytes = any.message().to_bytes();
         for length in 0..bytes.len() {
@@ -441,7 +442,7 @@ fn truncated_bytes_are_an_error() {
 
 #[test]
 fn flipped_bits_never_panic() {
-    let mut any = Any(4);
+    let mut any = Any::with_seed(4);
     for _ in 0..200 {
         let bytes = any.message().to_bytes();
         for bit in 0..bytes.len() * 8 {
@@ -454,7 +455,7 @@ fn flipped_bits_never_panic() {
 
 #[test]
 fn random_bytes_never_panic() {
-    let mut any = Any(5);
+    let mut any = Any::with_seed(5);
     for _ in 0..20_000 {
         let mut noise: Vec<u8> = (0..any.below(120)).map(|_| any.number() as u8).collect();
         let _ = Entry::from_bytes(noise.clone().into());
@@ -591,7 +592,7 @@ fn join_reply_encoding_is_stable() {
     };
     // JoinReply, address, process
     let head = "82158183616104";
-    let base = Any(7).base();
+    let base = Any::with_seed(7).base();
     let expected = format!("{head}820081{}", hex(&base.to_bytes()));
     assert_eq!(encode(JoinOutcome::Accepted(base)), expected);
     let no_cluster = JoinOutcome::NoCluster {
@@ -620,7 +621,7 @@ fn errors_name_the_unknown_value() {
          version)"
     );
 
-    let mut message = Any(6).message().to_bytes().to_vec();
+    let mut message = Any::with_seed(6).message().to_bytes().to_vec();
     message[0] += 1;
     let error = Message::from_bytes(message.into()).unwrap_err().to_string();
     assert!(error.starts_with("unexpected tag 14"), "{error}");
@@ -648,7 +649,7 @@ fn entry_with_field(field: &[u8]) -> Bytes {
 
 #[test]
 fn unknown_field_is_skipped() {
-    let entry = entry_with_field(&Any(8).base().to_bytes());
+    let entry = entry_with_field(&Any::with_seed(8).base().to_bytes());
     assert_eq!(Entry::from_bytes(entry), Ok(golden_entry()));
 }
 
@@ -683,7 +684,7 @@ fn announced_lengths_are_not_trusted() {
 
 #[test]
 fn decoded_payload_shares_input_buffer() {
-    let mut any = Any(9);
+    let mut any = Any::with_seed(9);
     for _ in 0..3000 {
         let bytes = any.message().to_bytes();
         let payloads = match Message::from_bytes(bytes.clone()).unwrap().body {

@@ -318,14 +318,11 @@ fn invalid_membership_is_not_appended() {
 }
 
 /// A generator of random messages whose numbers are correct, off by one, or extreme.
-struct Any(u64);
+struct Any(fastrand::Rng);
 
 impl Any {
     fn below(&mut self, bound: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 >> 11) % bound
+        self.0.u64(..bound)
     }
 
     fn number(&mut self, usual: u64) -> u64 {
@@ -478,7 +475,7 @@ impl Any {
 fn no_message_causes_a_panic() {
     let mut steps_by_state = [0; 3];
     for seed in 1..=1_500_u64 {
-        let mut any = Any(0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(seed));
+        let mut any = Any(fastrand::Rng::with_seed(seed));
         let mut replica = match seed % 3 {
             0 => TestReplica::new(),
             1 => TestReplica::following(),

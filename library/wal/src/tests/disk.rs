@@ -225,11 +225,11 @@ impl TestDisk {
 
 fn torn(content: &Content, seed: u64) -> Vec<u8> {
     const PART: usize = 32;
+    let mut random = fastrand::Rng::with_seed(seed);
     let mut bytes = content.durable.clone();
     bytes.resize(content.live.len(), 0);
     for (number, part) in content.live.chunks(PART).enumerate() {
-        let mixed = (seed + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ number as u64;
-        let is_persisted = mixed.wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 63 == 1;
+        let is_persisted = random.bool();
         if is_persisted {
             let begin = number * PART;
             bytes[begin..begin + part.len()].copy_from_slice(part);
