@@ -1,8 +1,9 @@
 //! Rate limiting for log messages that clients can trigger at will.
 
 use std::fmt::Arguments;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// Logs one kind of message at most once per interval.
 #[derive(Debug)]
@@ -23,10 +24,7 @@ impl LogThrottle {
 
     /// Logs `line`, unless another line was logged within the interval.
     pub fn emit(&self, line: Arguments<'_>) {
-        let mut last_logged = self
-            .last_logged
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut last_logged = self.last_logged.lock();
         if last_logged.is_none_or(|last_logged| last_logged.elapsed() > self.interval) {
             *last_logged = Some(Instant::now());
             crate::log!("{line}");

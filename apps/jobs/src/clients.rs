@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::job::Client;
 
@@ -43,9 +44,7 @@ impl Clients {
 
     /// Locks and returns the map of connected clients.
     pub fn all(&self) -> MutexGuard<'_, BTreeMap<Client, Tubes>> {
-        self.connected
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.connected.lock()
     }
 
     /// Registers a new client and returns its ID.

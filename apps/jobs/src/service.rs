@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use apps_common::{
@@ -11,6 +11,7 @@ use apps_common::{
 };
 use littleraft::Replica;
 use littleraft::error::{ProposeError, ReadError, Unavailable};
+use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::watch;
 
@@ -164,7 +165,7 @@ impl Service {
 
     /// Counts a request.
     pub fn count(&self, command: &'static str) {
-        let mut requests = self.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut requests = self.requests.lock();
         *requests.entry(command).or_default() += 1;
     }
 }

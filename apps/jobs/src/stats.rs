@@ -3,7 +3,6 @@
 use std::env::consts::{ARCH, OS};
 use std::fmt::Display;
 use std::fs;
-use std::sync::PoisonError;
 
 use crate::job::{JobState, SECOND, Time};
 use crate::request::Request;
@@ -243,10 +242,7 @@ pub async fn all(service: &Service) -> Result<String, Failure> {
     };
     let (mut page, timeouts, total, tubes) = service.read(page).await?;
     {
-        let requests = service
-            .requests
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let requests = service.requests.lock();
         for counter in COUNTERS {
             page.add(counter, requests.get(counter).unwrap_or(&0));
         }

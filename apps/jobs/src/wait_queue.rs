@@ -1,9 +1,10 @@
 //! The FIFO queue of this replica's clients that are waiting for a job.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use crate::job::Client;
@@ -40,10 +41,6 @@ pub struct Ticket<'a> {
 }
 
 impl WaitQueue {
-    fn waiters(&self) -> MutexGuard<'_, BTreeMap<u64, Waiter>> {
-        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Appends a client to the queue.
     pub fn join(&self, client: Client, tubes: Arc<[String]>) -> Ticket<'_> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
@@ -55,7 +52,7 @@ impl WaitQueue {
             is_served: false,
             has_given_up: false,
         };
-        self.waiters().insert(number, waiter);
+        self.waiters.lock().insert(number, waiter);
         self.changed.notify_one();
         Ticket {
             line: self,
@@ -68,7 +65,7 @@ impl WaitQueue {
     pub fn count(&self, tube: Option<&str>) -> usize {
         let waits =
             |waiter: &&Waiter| tube.is_none_or(|tube| waiter.tubes.iter().any(|name| name == tube));
-        self.waiters().values().filter(waits).count()
+        self.waiters.lock().values().filter(waits).count()
     }
 
     /// Reserves jobs for waiting clients until the replica stops.
@@ -98,7 +95,7 @@ impl WaitQueue {
     /// Returns the waiters for which a job is available, and marks them as served.
     async fn next_served(&self, service: &Service) -> Vec<(u64, Client, Arc<[String]>)> {
         let waiting: Vec<_> = {
-            let waiters = self.waiters();
+            let waiters = self.waiters.lock();
             let waiting = waiters.iter().filter(|(_, waiter)| !waiter.is_served);
             waiting
                 .map(|(number, waiter)| (*number, waiter.client, Arc::clone(&waiter.tubes)))
@@ -117,7 +114,7 @@ impl WaitQueue {
         let matches = matches
             .await
             .map_or_else(|_| Vec::new(), |matches| matches.value);
-        let mut waiters = self.waiters();
+        let mut waiters = self.waiters.lock();
         let served = matches.into_iter().map(|at| waiting[at].clone());
         // Some waiters may have left the queue during the read.
         let served = served.filter(|(number, ..)| {
@@ -129,7 +126,7 @@ impl WaitQueue {
 
     /// Completes a reservation attempt. If it found no job, the client keeps waiting.
     fn end(&self, number: u64, attempt: Attempt) {
-        let mut waiters = self.waiters();
+        let mut waiters = self.waiters.lock();
         let Some(waiter) = waiters.get_mut(&number) else {
             return;
         };
@@ -165,7 +162,7 @@ impl Ticket<'_> {
     /// Returns an error if a reservation that was in flight fails or its outcome is unknown.
     pub async fn give_up(mut self) -> Attempt {
         {
-            let mut waiters = self.line.waiters();
+            let mut waiters = self.line.waiters.lock();
             match waiters.get_mut(&self.number) {
                 Some(waiter) if waiter.is_served => waiter.has_given_up = true,
                 _ => drop(waiters.remove(&self.number)),
@@ -177,6 +174,6 @@ impl Ticket<'_> {
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
-        self.line.waiters().remove(&self.number);
+        self.line.waiters.lock().remove(&self.number);
     }
 }

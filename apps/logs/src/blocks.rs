@@ -5,11 +5,12 @@ use std::fmt;
 use std::io::{self, BufReader, Read};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
 use littleraft_wal::{Disk, DiskFile};
+use parking_lot::RwLock;
 use parquet::errors::Result;
 use parquet::file::reader::{ChunkReader, Length};
 
@@ -57,7 +58,6 @@ impl fmt::Debug for ChunkFile {
 impl Drop for ChunkFile {
     fn drop(&mut self) {
         let is_closed = self.is_closed.read();
-        let is_closed = is_closed.unwrap_or_else(PoisonError::into_inner);
         if *self.is_removed.get_mut() && !*is_closed {
             // If this fails, the file is removed at the next startup.
             let _ = self.disk.remove(&self.path);

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use littleraft_wal::{Disk, DiskLock, RealDisk};
 use serde::{Deserialize, Serialize};
@@ -221,7 +221,6 @@ impl ChunkStore {
 
 impl Drop for ChunkStore {
     fn drop(&mut self) {
-        let is_closed = self.is_closed.write();
-        *is_closed.unwrap_or_else(PoisonError::into_inner) = true;
+        *self.is_closed.write() = true;
     }
 }

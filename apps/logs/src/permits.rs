@@ -1,8 +1,9 @@
 //! Limits concurrent work, so that one tenant cannot use all of a shared resource.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::tenant::Tenants;
@@ -49,7 +50,7 @@ impl Permits {
 
     /// Returns the semaphores in a fixed order, which prevents deadlocks.
     fn semaphores(&self, tenants: &Tenants) -> Vec<Arc<Semaphore>> {
-        let mut known = self.tenants.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.tenants.lock();
         known.retain(|_, semaphore| semaphore.strong_count() > 0);
         let of_tenant = |id: &str| {
             let entry = known.entry(id.to_owned()).or_default();

@@ -7,7 +7,6 @@ mod point_in_time;
 mod service;
 mod state;
 mod statements;
-mod sync;
 
 use std::error::Error;
 use std::path::PathBuf;

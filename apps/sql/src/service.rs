@@ -1,8 +1,8 @@
 //! A replica and the state that the clients of all its databases share.
 
 use std::error::Error;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use apps_common::{
     ArchiveHandle, DiskSpace, Metrics, ReplicaOptions, Restorable, StatusChanges, propose_options,
@@ -10,6 +10,7 @@ use apps_common::{
 use littleraft::Replica;
 use littleraft::error::{ProposeError, ReadError};
 use littleraft::membership::ReplicaId;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -25,7 +26,6 @@ use crate::state::factory::Factory;
 use crate::state::machine::{LocalState, Machine, Shared};
 use crate::state::receipts::Receipt;
 use crate::state::staged::Progress;
-use crate::sync::lock;
 
 /// The maximum number of pages per log entry (4 MB).
 const PAGES_MAX: usize = 1_000;
@@ -116,7 +116,7 @@ impl Service {
     /// Looks up a database by name in this replica's applied state.
     pub fn find(&self, name: &str) -> Option<(Arc<Database>, Record)> {
         let state = self.state();
-        let record = *lock(&state.catalog).databases.get(name)?;
+        let record = *state.catalog.lock().databases.get(name)?;
         Some((state.databases.get(record.id)?, record))
     }
 
@@ -125,7 +125,7 @@ impl Service {
     /// # Errors
     /// Returns an error if the database was deleted, or a repair has closed it.
     pub fn record(&self, database: &Database) -> Result<Record, Failure> {
-        let record = lock(&self.state().catalog).get(&database.name, database.id);
+        let record = self.state().catalog.lock().get(&database.name, database.id);
         database.check_current()?;
         record.ok_or_else(|| Failure::missing(&database.name))
     }
@@ -210,7 +210,7 @@ impl Service {
                 break next;
             }
             if staging.is_none() {
-                staging = Some(lock(&self.staging));
+                staging = Some(self.staging.lock());
                 staged.change = rand::random_range(1..=u64::MAX);
             }
             let count = next.len() as u32;

@@ -7,7 +7,6 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -33,9 +32,12 @@ impl DiskSpace {
     /// Answers another replica's query. Call this from [`RawStateMachine::handle_query`].
     pub fn handle_query(&self, query: &LeaderQuery) -> Bytes {
         if query.query == FULL {
-            self.reports().insert(query.from.replica, Instant::now())
+            self.0
+                .reports
+                .lock()
+                .insert(query.from.replica, Instant::now())
         } else {
-            self.reports().remove(&query.from.replica)
+            self.0.reports.lock().remove(&query.from.replica)
         };
         encode(self.0.is_cluster_full.load(Relaxed))
     }
@@ -65,7 +67,7 @@ impl DiskSpace {
     /// majority of the voters still has space, returns the follower to which leadership should be
     /// transferred.
     fn lead(&self, status: &Status, has_all_reports: bool) -> Option<ReplicaId> {
-        let mut reports = self.reports();
+        let mut reports = self.0.reports.lock();
         reports.retain(|_, at| at.elapsed() < REPORT_TTL);
         let voters = status.members.iter();
         let voters = voters.filter(|member| member.role == Some(Role::Voter));
@@ -94,11 +96,6 @@ impl DiskSpace {
         if let Ok(Ok(reply)) = timeout(REPORT_TTL, reply).await {
             self.0.is_cluster_full.store(reply == FULL, Relaxed);
         }
-    }
-
-    fn reports(&self) -> MutexGuard<'_, Reports> {
-        let reports = self.0.reports.lock();
-        reports.unwrap_or_else(PoisonError::into_inner)
     }
 }
 

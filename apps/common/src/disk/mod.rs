@@ -7,9 +7,9 @@
 mod cluster;
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
@@ -17,6 +17,7 @@ use littleraft::Replica;
 use littleraft::error::{ProposeError, Unavailable};
 use littleraft::raw::RawStateMachine;
 use littleraft::request::ProposeOptions;
+use parking_lot::Mutex;
 use thiserror::Error;
 
 use self::cluster::Reports;

@@ -13,7 +13,6 @@ use crate::files::new_file::NewFile;
 use crate::files::open::{ChangedPages, OpenFile};
 use crate::files::pages::PagesError;
 use crate::files::view::View;
-use crate::sync::lock;
 
 /// A copy is considered ready when no more than this number of changed pages remain. Copying these
 /// pages takes a few milliseconds.
@@ -41,7 +40,7 @@ impl RunningCopy {
         };
         copy.file.copy_from(&copy.source.plain)?;
         for _ in 0..ROUNDS_MAX {
-            if lock(&copy.changed).len() <= FEW {
+            if copy.changed.lock().len() <= FEW {
                 break;
             }
             copy.catch_up()?;
@@ -61,7 +60,7 @@ impl RunningCopy {
 
     fn catch_up(&mut self) -> Result<(), PagesError> {
         // A change between these two steps is copied in the next round.
-        let changed = mem::take(&mut *lock(&self.changed));
+        let changed = mem::take(&mut *self.changed.lock());
         let view = View::open(Arc::clone(&self.source))?;
         for number in changed.range(..=view.count) {
             self.file.write(&view.page(*number)?)?;

@@ -7,9 +7,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::files::copy::RunningCopy;
@@ -21,7 +22,6 @@ use crate::files::stored::{FileName, StoredFile};
 use crate::files::view::View;
 use crate::files::wal;
 use crate::statements::queues::ClientQueues;
-use crate::sync::lock;
 
 /// The maximum number of pages (256 MB) that may change during a repair. If more pages change, the
 /// repair restarts.
@@ -52,7 +52,7 @@ impl Reservation {
     /// Returns an error if the database is corrupt or cannot be read.
     pub fn into_view(self) -> Result<View, PagesError> {
         // The lock keeps a concurrent fork from completing until the view is open.
-        let mut pinned = lock(&self.pinned);
+        let mut pinned = self.pinned.lock();
         pinned.take().unwrap_or_else(|| self.database.view())
     }
 }
@@ -102,12 +102,12 @@ impl Database {
 
     /// Returns the current file.
     pub fn stored(&self) -> Arc<StoredFile> {
-        Arc::clone(&lock(&self.stored))
+        Arc::clone(&self.stored.lock())
     }
 
     /// Returns the stamp of the last change according to the log.
     pub fn expected(&self) -> Stamp {
-        *lock(&self.expected)
+        *self.expected.lock()
     }
 
     /// Returns the log index up to which the file is known to contain all changes, or `None` if the
@@ -121,9 +121,9 @@ impl Database {
     /// Sets the expected state without changing the file. This method is called at startup, after a
     /// snapshot is restored, and for a fork.
     pub fn expect(&self, stamp: Stamp) {
-        let mut missed = lock(&self.missed);
+        let mut missed = self.missed.lock();
         *missed = None;
-        *lock(&self.expected) = stamp;
+        *self.expected.lock() = stamp;
     }
 
     /// Opens the database for clients. The first use after startup verifies all pages, so that
@@ -134,7 +134,7 @@ impl Database {
     pub fn open_verified(self: &Arc<Self>) -> Result<Arc<OpenFile>, PagesError> {
         self.was_used.store(true, Ordering::Relaxed);
         let file = self.open()?;
-        let mut verified_at = lock(&file.stored.verified_at);
+        let mut verified_at = file.stored.verified_at.lock();
         if verified_at.is_none() {
             *verified_at = Some(file.verify()?);
         }
@@ -148,7 +148,7 @@ impl Database {
     /// Returns an error if the database is corrupt, or an I/O operation fails.
     pub fn open(self: &Arc<Self>) -> Result<Arc<OpenFile>, PagesError> {
         let _permit = self.common.gate.enter()?;
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         let stored = self.stored();
         let expected = self.expected();
         if let Some(corruption) = stored.corruption() {
@@ -203,7 +203,7 @@ impl Database {
         }
         // Close the file while holding the lock, because SQLite rejects new connections while the
         // last connection is being closed.
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         open.take_if(|file| Arc::strong_count(file) == 1);
         open.is_none()
     }
@@ -218,10 +218,10 @@ impl Database {
         &self,
         action: impl FnOnce(&std::fs::File) -> std::io::Result<()>,
     ) -> std::io::Result<()> {
-        let open = lock(&self.open);
+        let open = self.open.lock();
         if let Some(file) = open.clone() {
             drop(open);
-            return action(&lock(&file.plain));
+            return action(&file.plain.lock());
         }
         match std::fs::File::open(&self.stored().path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
@@ -239,7 +239,7 @@ impl Database {
 
     /// Aborts all readers, and closes the file once its last user has released it.
     pub fn close(&self) {
-        let file = lock(&self.open).take();
+        let file = self.open.lock().take();
         if let Some(file) = file {
             file.pool.abort_readers(Duration::ZERO);
         }
@@ -247,7 +247,7 @@ impl Database {
 
     /// Releases unused WAL space if the database is open.
     pub fn shrink_wal(&self) {
-        let file = lock(&self.open).clone();
+        let file = self.open.lock().clone();
         if let Some(file) = file.filter(|file| wal::can_shrink(&file.stored.path)) {
             file.pool.if_no_snapshots(|| wal::shrink(&file.stored.path));
         }
@@ -266,13 +266,13 @@ impl Database {
     where
         I: Iterator<Item = Result<Page, PagesError>>,
     {
-        let mut missed = lock(&self.missed);
+        let mut missed = self.missed.lock();
         let opened = self.open_to_apply();
         match opened.and_then(|file| file.stored.watch(file.change(&pages, stamp))) {
             Err(PagesError::Corrupt(_)) => record_missed(&mut missed, pages())?,
             changed => changed?,
         }
-        *lock(&self.expected) = stamp;
+        *self.expected.lock() = stamp;
         Ok(())
     }
 
@@ -280,14 +280,14 @@ impl Database {
     /// log index that a replacement file must have reached.
     pub fn begin_repair(&self) -> u64 {
         // The lock keeps changes from running between these two steps.
-        let mut missed = lock(&self.missed);
+        let mut missed = self.missed.lock();
         *missed = Some(Missed::new());
         self.expected().index
     }
 
     /// Discards the changes that were buffered for a repair.
     pub fn end_repair(&self) {
-        *lock(&self.missed) = None;
+        *self.missed.lock() = None;
     }
 
     /// Replaces a corrupt or outdated file with `new`, and applies the changes that were buffered
@@ -298,7 +298,7 @@ impl Database {
     /// file is then kept.
     pub fn install(&self, new: NewFile) -> Result<(), PagesError> {
         let _permit = self.common.gate.enter()?;
-        let mut missed = lock(&self.missed);
+        let mut missed = self.missed.lock();
         if self.index().is_some_and(|index| index >= new.stamp.index) {
             return Ok(());
         }
@@ -307,9 +307,9 @@ impl Database {
         let stored = self.common.stored_file(name);
         let filled = self.fill(&stored, new, missed.take());
         filled.inspect_err(|_| stored.mark_obsolete())?;
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         *open = None;
-        std::mem::replace(&mut *lock(&self.stored), stored).mark_obsolete();
+        std::mem::replace(&mut *self.stored.lock(), stored).mark_obsolete();
         Ok(())
     }
 
@@ -337,18 +337,18 @@ impl Database {
     /// # Errors
     /// Returns an error if the database is corrupt, or an I/O operation fails.
     pub fn with_copy<T>(self: &Arc<Self>, fork: impl FnOnce() -> T) -> Result<T, PagesError> {
-        let _forking = lock(&self.forking);
+        let _forking = self.forking.lock();
         let copy = RunningCopy::new(self.open_verified()?, &self.common.directory)?;
-        *lock(&self.copy) = Some(copy);
+        *self.copy.lock() = Some(copy);
         let forked = fork();
-        *lock(&self.copy) = None;
+        *self.copy.lock() = None;
         Ok(forked)
     }
 
     /// Reserves the database for a snapshot, without opening it.
     pub fn reserve(self: Arc<Self>) -> Reservation {
         let pinned = Arc::default();
-        let mut reservations = lock(&self.reservations);
+        let mut reservations = self.reservations.lock();
         reservations.retain(|reservation| reservation.strong_count() > 0);
         reservations.push(Arc::downgrade(&pinned));
         drop(reservations);
@@ -359,9 +359,9 @@ impl Database {
     }
 
     fn pin_reservations(self: &Arc<Self>) {
-        let reservations = std::mem::take(&mut *lock(&self.reservations));
+        let reservations = std::mem::take(&mut *self.reservations.lock());
         for pinned in reservations.iter().filter_map(Weak::upgrade) {
-            *lock(&pinned) = Some(self.view());
+            *pinned.lock() = Some(self.view());
         }
     }
 
@@ -399,7 +399,7 @@ impl Database {
 
     fn copy_at(self: &Arc<Self>, stamp: Stamp) -> Result<NewFile, PagesError> {
         let file = self.open()?;
-        let prepared = lock(&self.copy).take();
+        let prepared = self.copy.lock().take();
         let copy = prepared.map_or_else(|| RunningCopy::new(file, &self.common.directory), Ok);
         let new = copy?.finish()?;
         (new.stamp == stamp)
@@ -457,15 +457,15 @@ impl Env {
     /// Registers an open database. Excess databases are normally closed by the background thread,
     /// because closing requires fsyncs. This method closes them only if that thread cannot keep up.
     pub fn has_opened(&self, database: &Arc<Database>) {
-        lock(&self.open).push_back(Arc::downgrade(database));
+        self.open.lock().push_back(Arc::downgrade(database));
         self.close_excess(self.open_max + self.open_max / 4);
     }
 
     /// Closes databases until at most `count` are open, using the second-chance algorithm.
     pub(super) fn close_excess(&self, count: usize) {
-        let attempts = 2 * lock(&self.open).len();
+        let attempts = 2 * self.open.lock().len();
         for _ in 0..attempts {
-            let mut open = lock(&self.open);
+            let mut open = self.open.lock();
             let Some(oldest) = (open.len() > count).then(|| open.pop_front()).flatten() else {
                 return;
             };
@@ -474,7 +474,7 @@ impl Env {
                 .upgrade()
                 .is_some_and(|database| !database.close_if_idle())
             {
-                lock(&self.open).push_back(oldest);
+                self.open.lock().push_back(oldest);
             }
         }
     }

@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
+use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 
 use crate::files::database::{Database, Env};
@@ -15,7 +16,6 @@ use crate::files::directory::{DATABASES, files_with_prefix};
 use crate::files::gate::Gate;
 use crate::files::pages::PagesError;
 use crate::files::stored::FileName;
-use crate::sync::lock;
 
 /// The maximum number of open databases, if the file descriptor limit allows it.
 const OPEN_MAX: u64 = 512;
@@ -104,7 +104,7 @@ impl Databases {
         while self.common.gate.is_in_use() {
             // Also close the databases in the `open` list, because a deleted database may still be
             // open and is tracked only in that list.
-            let open = std::mem::take(&mut *lock(&self.common.open));
+            let open = std::mem::take(&mut *self.common.open.lock());
             for database in open.iter().filter_map(Weak::upgrade).chain(self.all()) {
                 database.close();
             }
@@ -114,7 +114,7 @@ impl Databases {
 
     /// Releases unused WAL space. Closed databases have no WAL.
     pub fn shrink_wals(&self) {
-        let open = lock(&self.common.open).clone();
+        let open = self.common.open.lock().clone();
         for database in open.iter().filter_map(Weak::upgrade) {
             database.shrink_wal();
         }
@@ -150,7 +150,7 @@ impl Databases {
 
     /// Returns the database with this ID, if any.
     pub fn get(&self, id: u64) -> Option<Arc<Database>> {
-        lock(&self.all).get(&id).cloned()
+        self.all.lock().get(&id).cloned()
     }
 
     /// Returns the database with this ID, adding it if necessary.
@@ -163,18 +163,18 @@ impl Databases {
             };
             Arc::new(Database::new(name, Arc::clone(&self.common)))
         };
-        Arc::clone(lock(&self.all).entry(id).or_insert_with(new))
+        Arc::clone(self.all.lock().entry(id).or_insert_with(new))
     }
 
     /// Returns all databases.
     pub fn all(&self) -> Vec<Arc<Database>> {
-        lock(&self.all).values().cloned().collect()
+        self.all.lock().values().cloned().collect()
     }
 
     /// Removes the databases whose IDs match `is_deleted`. Each file is deleted once it is no
     /// longer in use.
     pub fn remove(&self, is_deleted: impl Fn(u64) -> bool) {
-        let deleted = Vec::from_iter(lock(&self.all).extract_if(.., |id, _| is_deleted(*id)));
+        let deleted = Vec::from_iter(self.all.lock().extract_if(.., |id, _| is_deleted(*id)));
         for (_, database) in deleted {
             database.stored().mark_obsolete();
         }
@@ -192,7 +192,7 @@ fn is_due(database: &Database) -> bool {
         return false;
     };
     let is_old = |at: Option<Instant>| at.is_none_or(|at| at.elapsed() > VERIFIED_FOR);
-    expected > 0 && (index < expected || is_old(*lock(&database.stored().verified_at)))
+    expected > 0 && (index < expected || is_old(*database.stored().verified_at.lock()))
 }
 
 /// Verifies a database. Corruption is not returned as an error, because it is already logged when
@@ -200,7 +200,7 @@ fn is_due(database: &Database) -> bool {
 fn verify(database: &Arc<Database>) -> Result<(), PagesError> {
     let verified = database.open().and_then(|file| {
         let at = file.verify()?;
-        *lock(&file.stored.verified_at) = Some(at);
+        *file.stored.verified_at.lock() = Some(at);
         Ok(())
     });
     match verified {

@@ -6,11 +6,12 @@
 //! database file therefore holds a [`Permit`], and the directory is reopened only after all permits
 //! have been dropped.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+
+use parking_lot::Mutex;
 
 use crate::files::pages::PagesError;
-use crate::sync::lock;
 
 /// Grants permits to access the database files, until the gate is closed.
 #[derive(Default)]
@@ -31,7 +32,7 @@ impl Gate {
     /// Returns an error if the gate is closed.
     pub fn enter(&self) -> Result<Permit, PagesError> {
         // The lock keeps `is_in_use` from running between the check and the clone.
-        let permits = lock(&self.permits);
+        let permits = self.permits.lock();
         self.check()?;
         let _count = Arc::clone(&permits);
         Ok(Permit { _count })
@@ -56,6 +57,6 @@ impl Gate {
 
     /// Returns whether any permit exists.
     pub fn is_in_use(&self) -> bool {
-        Arc::strong_count(&lock(&self.permits)) > 1
+        Arc::strong_count(&self.permits.lock()) > 1
     }
 }

@@ -4,13 +4,12 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 
 use crate::files::directory::{create_temp_file, sync_dir};
 use crate::files::pages::{PAGE_BYTES, Page, STAMP, Stamp, numbers};
-use crate::sync::lock;
 
 /// The number of bytes written between syncs. The file is synced incrementally because one large
 /// sync would delay the syncs of the Raft log.
@@ -83,9 +82,9 @@ impl NewFile {
     /// # Errors
     /// Returns an error if an I/O operation fails.
     pub fn copy_from(&mut self, source: &Mutex<File>) -> io::Result<()> {
-        let length = lock(source).metadata()?.len();
+        let length = source.lock().metadata()?.len();
         for offset in (0..length).step_by(STEP_BYTES as usize) {
-            let mut source = lock(source);
+            let mut source = source.lock();
             source.seek(SeekFrom::Start(offset))?;
             let copied = io::copy(&mut (&*source).take(STEP_BYTES), self.file.as_file_mut())?;
             drop(source);

@@ -9,8 +9,9 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use rusqlite::Connection;
 
 use crate::files::frames::Frames;
@@ -23,7 +24,6 @@ use crate::files::wal;
 use crate::files::write_queue::WriteQueue;
 use crate::statements::client::Client;
 use crate::statements::pool::{Pool, Role};
-use crate::sync::lock;
 
 /// The numbers of the pages that have changed since the set was last drained.
 pub type ChangedPages = Mutex<BTreeSet<u32>>;
@@ -110,7 +110,7 @@ impl OpenFile {
 
     /// Returns the stamp in the file.
     pub fn stamp(&self) -> Stamp {
-        lock(&self.own).stamp
+        self.own.lock().stamp
     }
 
     /// Returns a counter that changes whenever the schema does.
@@ -126,10 +126,10 @@ impl OpenFile {
     /// Returns an error if the size of the WAL cannot be read.
     pub fn make_room_in_wal(&self) -> io::Result<bool> {
         if self.frames.committed()? >= wal::WRITER_CHECKPOINT_FRAMES {
-            wal::checkpoint(&lock(&self.own).connection);
+            wal::checkpoint(&self.own.lock().connection);
         }
         let path = &self.stored.path;
-        let count = lock(&self.stored.hashes).len() as u32;
+        let count = self.stored.hashes.lock().len() as u32;
         if !wal::is_overfull(path, count)? {
             return Ok(true);
         }
@@ -144,7 +144,7 @@ impl OpenFile {
     /// Returns an error if the database has changed since `base`, an old page is corrupt, or a
     /// SQLite operation fails.
     pub fn compare(&self, base: u64, written: Vec<Page>) -> Result<Option<Change>, PagesError> {
-        let own = lock(&self.own);
+        let own = self.own.lock();
         if own.stamp.index != base {
             return Err(PagesError::Outdated);
         }
@@ -157,7 +157,7 @@ impl OpenFile {
         written: Vec<Page>,
     ) -> Result<Option<Change>, PagesError> {
         let reading = own.connection.unchecked_transaction()?;
-        let hashes = lock(&self.stored.hashes);
+        let hashes = self.stored.hashes.lock();
         let mut pages = Vec::new();
         for page in written {
             let old = Page::read(&reading, page.number)?;
@@ -186,7 +186,7 @@ impl OpenFile {
     where
         I: Iterator<Item = Result<Page, PagesError>>,
     {
-        let mut own = lock(&self.own);
+        let mut own = self.own.lock();
         // A file may be ahead of the log after a restart, or if the file was fetched from another
         // replica.
         if stamp.index < own.stamp.index || stamp == own.stamp {
@@ -224,11 +224,12 @@ impl OpenFile {
                 "checksum mismatch when applying a change",
             ));
         }
-        let views = lock(&self.views);
+        let views = self.views.lock();
         for view in views.iter().filter_map(Weak::upgrade) {
             let removed = numbers(count.saturating_add(1)..=old_count);
             let overwritten = new.iter().map(|(number, _)| *number);
-            lock(&view).save(&own.connection, overwritten.chain(removed));
+            view.lock()
+                .save(&own.connection, overwritten.chain(removed));
         }
         let (before, after) = write(&own.connection, pages(), stamp)?;
         // Increment the schema version before and after the commit, so that both the next writer
@@ -256,14 +257,14 @@ impl OpenFile {
     fn remember(&self, own: &mut LockedState, stamp: Stamp, count: u32, new: &[(u32, u64)]) {
         own.stamp = stamp;
         self.stored.index.store(stamp.index, Ordering::SeqCst);
-        let mut hashes = lock(&self.stored.hashes);
+        let mut hashes = self.stored.hashes.lock();
         hashes.resize(count as usize, 0);
         for &(number, hash) in new {
             hashes[number as usize - 1] = hash;
         }
         own.watchers.retain(|watcher| watcher.strong_count() > 0);
         for watcher in own.watchers.iter().filter_map(Weak::upgrade) {
-            lock(&watcher).extend(new.iter().map(|(number, _)| *number));
+            watcher.lock().extend(new.iter().map(|(number, _)| *number));
         }
     }
 
@@ -273,7 +274,7 @@ impl OpenFile {
     /// # Errors
     /// Returns an error if the WAL index cannot be read.
     pub fn watch_changes(&self) -> Result<Arc<ChangedPages>, PagesError> {
-        let mut own = lock(&self.own);
+        let mut own = self.own.lock();
         let changed = Arc::new(Mutex::new(BTreeSet::from_iter(self.frames.all()?)));
         own.watchers.push(Arc::downgrade(&changed));
         Ok(changed)

@@ -7,7 +7,6 @@ use crate::failure::Failure;
 use crate::files::open::OpenFile;
 use crate::files::pages::PagesError;
 use crate::files::view::View;
-use crate::sync::lock;
 
 impl OpenFile {
     /// Verifies all pages against the database checksum, without blocking changes.
@@ -22,7 +21,7 @@ impl OpenFile {
             found.resize(page.number as usize - 1, 0);
             found.push(page.hash());
         }
-        let mut hashes = lock(&self.stored.hashes);
+        let mut hashes = self.stored.hashes.lock();
         if hashes.is_empty() {
             *hashes = found;
         } else {

@@ -1,16 +1,16 @@
 //! Consistent views of a database that do not block writers.
 
 use std::io::{self, Write};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rusqlite::Connection;
 
 use crate::files::header;
 use crate::files::open::OpenFile;
 use crate::files::pages::{self, LOCK_PAGE, PAGE_BYTES, Page, PagesError, Stamp, count, numbers};
 use crate::files::preimages::Preimages;
-use crate::sync::lock;
 
 /// The state of a database at the time when the view was opened.
 pub struct View {
@@ -29,7 +29,7 @@ impl View {
     /// # Errors
     /// Returns an error if a SQLite operation fails.
     pub fn open(file: Arc<OpenFile>) -> Result<Self, PagesError> {
-        let mut views = lock(&file.views);
+        let mut views = file.views.lock();
         let opened = pages::open(&file.stored.path).and_then(|connection| {
             Ok((Stamp::read(&connection)?, count(&connection)?, connection))
         });
@@ -72,7 +72,7 @@ impl View {
         let current = Page::read(&self.connection, number).map_err(PagesError::from);
         // A change saves the original page before it commits. If the read above returned a newer
         // version of the page, the original is therefore available here.
-        let original = lock(&self.preimages).get(number)?;
+        let original = self.preimages.lock().get(number)?;
         let page = original.map_or(current, |page| Ok(Some(page)));
         let page =
             page.and_then(|found| found.ok_or_else(|| PagesError::corrupt("a page is missing")));

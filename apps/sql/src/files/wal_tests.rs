@@ -160,7 +160,7 @@ fn writes_are_rejected_while_an_uninterruptible_reader_pins_an_overfull_wal() {
     let database = Database::new();
     // This connection is not registered with the pool, so it cannot be aborted.
     let reader = database.client();
-    let reader = reader.connection.lock().unwrap();
+    let reader = reader.connection.lock();
     let insert = "INSERT INTO t VALUES (1)";
     assert_eq!(code(&mut database.session(), insert), None);
     reader.execute_batch("BEGIN").unwrap();

@@ -1,15 +1,15 @@
 //! The write queue of a database. Like SQLite, a replica allows one writer at a time.
 
-use std::sync::{Arc, Mutex, TryLockError};
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rusqlite::{Connection, ErrorCode, InterruptHandle};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use crate::failure::Failure;
-use crate::sync::lock;
 
 /// The maximum time to wait for a write permit.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,7 +64,7 @@ impl WriteQueue {
         loop {
             // Release the lock before waiting for the writer, because the writer needs this lock in
             // order to finish.
-            let writer = lock(&self.writer).take();
+            let writer = self.writer.lock().take();
             if let Some(writer) = writer {
                 writer.roll_back();
             }
@@ -83,7 +83,7 @@ impl WriteQueue {
 impl WritePermit {
     /// Registers the connection that is writing.
     pub fn begin_writing(&self, connection: &Arc<Mutex<Connection>>, interrupt: InterruptHandle) {
-        *lock(&self.turns.writer) = Some(Writer {
+        *self.turns.writer.lock() = Some(Writer {
             connection: Arc::clone(connection),
             interrupt,
         });
@@ -92,7 +92,7 @@ impl WritePermit {
     /// Unregisters the writer. Returns `true` if the writer's changes may be proposed, and `false`
     /// if the state machine has preempted the writer and is waiting to lock its connection.
     pub fn end_writing(&self) -> bool {
-        lock(&self.turns.writer).take().is_some()
+        self.turns.writer.lock().take().is_some()
     }
 }
 
@@ -105,12 +105,11 @@ impl Drop for WritePermit {
 impl Writer {
     fn roll_back(self) {
         let connection = loop {
-            match self.connection.try_lock() {
-                Ok(connection) => break connection,
-                Err(TryLockError::Poisoned(connection)) => break connection.into_inner(),
-                // A statement is running, or is about to.
-                Err(TryLockError::WouldBlock) => self.interrupt.interrupt(),
+            if let Some(connection) = self.connection.try_lock() {
+                break connection;
             }
+            // A statement is running, or is about to.
+            self.interrupt.interrupt();
             thread::sleep(Duration::from_millis(1));
         };
         if !connection.is_autocommit() {

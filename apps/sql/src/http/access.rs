@@ -15,7 +15,6 @@ use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::http::api::Api;
 use crate::http::names::Name;
-use crate::sync::lock;
 
 /// Hashes a token for storage. Comparing hashes also avoids leaking the token through timing.
 pub fn hash(token: &str) -> [u8; 32] {
@@ -36,7 +35,7 @@ pub fn is_operator_token(api: &Api, given: [u8; 32]) -> bool {
 pub fn requires_token(api: &Api) -> Option<bool> {
     // A replica that starts with a corrupt state opens its state machine only after the repair.
     let state = api.service.reopened.borrow().clone()?;
-    lock(&state.catalog).requires_token
+    state.catalog.lock().requires_token
 }
 
 /// Returns whether requests need no token, unless their database has one.

@@ -13,7 +13,6 @@ use littleraft_admin::{NotReady, probe_readiness};
 use crate::failure::Failure;
 use crate::http::api::Api;
 use crate::http::repair::check_cluster_id;
-use crate::sync::lock;
 
 /// Returns 200 if this replica can serve a request now, and 503 otherwise.
 pub async fn health(State(api): State<Arc<Api>>) -> Response {
@@ -72,6 +71,6 @@ pub async fn for_follower(
 }
 
 fn access_digest(api: &Api) -> Vec<u8> {
-    let digest = lock(&api.service.state().catalog).access_digest();
+    let digest = api.service.state().catalog.lock().access_digest();
     digest.to_le_bytes().into()
 }

@@ -19,7 +19,6 @@ use crate::service::Service;
 use crate::state::catalog::{NewSettings, Record};
 use crate::state::command::{Action, Command};
 use crate::statements::call::Origin;
-use crate::sync::lock;
 
 /// A shorter token could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -67,7 +66,7 @@ pub struct Description {
 
 /// Describes all databases, sorted by name.
 pub fn describe_all(service: &Service) -> Vec<Description> {
-    let records = lock(&service.state().catalog).databases.clone();
+    let records = service.state().catalog.lock().databases.clone();
     let describe = |(name, record)| describe(service, name, &record);
     records.into_iter().filter_map(describe).collect()
 }

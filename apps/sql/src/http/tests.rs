@@ -66,10 +66,7 @@ fn infinite_statement_stops_when_the_client_disconnects() {
 fn statement_is_interrupted_promptly_after_disconnect() {
     let database = Database::new();
     let client = database.client();
-    let connection = client
-        .connection
-        .lock()
-        .expect("lock should not be poisoned");
+    let connection = client.connection.lock();
     let watched = &client.watched;
     watched.set_interrupt(Some(Caller::new()), Duration::from_secs(60));
     let sql = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 50) SELECT count(*) FROM n";

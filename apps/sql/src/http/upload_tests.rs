@@ -120,10 +120,7 @@ fn open_connection_sees_the_uploaded_schema() {
     // Both files have the same schema cookie, but `t` has a different root page.
     database.upload(Plain::with("CREATE TABLE t (x); CREATE TABLE u (x)").bytes());
     let client = database.client();
-    let client = client
-        .connection
-        .lock()
-        .expect("lock should not be poisoned");
+    let client = client.connection.lock();
     let mut prepared = client
         .prepare("SELECT count(*) FROM t")
         .expect("statement should be valid");

@@ -25,7 +25,6 @@ use crate::files::pages::PagesError;
 use crate::files::view::View;
 use crate::state::catalog::Record;
 use crate::state::machine::Machine;
-use crate::sync::lock;
 
 /// A database at a point in time.
 pub struct ArchivedDatabase {
@@ -82,7 +81,7 @@ impl Restorable for Machine {
     }
 
     fn check(&self) -> io::Result<()> {
-        let all = lock(&self.shared.catalog).databases.clone();
+        let all = self.shared.catalog.lock().databases.clone();
         let mut corruption = Vec::new();
         for (name, record) in &all {
             match check(self, name, record) {
@@ -99,7 +98,7 @@ impl Restorable for Machine {
 }
 
 fn find(machine: &Machine, name: &str) -> Option<Record> {
-    lock(&machine.shared.catalog).databases.get(name).copied()
+    machine.shared.catalog.lock().databases.get(name).copied()
 }
 
 fn check(machine: &Machine, name: &str, record: &Record) -> io::Result<()> {

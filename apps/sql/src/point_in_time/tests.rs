@@ -2,13 +2,14 @@
 
 use std::error::Error;
 use std::io::{self, Read};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use apps_common::{Restorable, RestoreOptions, propose_options};
 use littleraft::Context;
 use littleraft::raw::{Encoding, InMemory, RawStateMachine};
 use littleraft_archive::{Archive, Archiver, RecoveryTarget, Settings};
+use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use super::ArchivedDatabase;
@@ -21,7 +22,6 @@ use crate::state::machine::Machine;
 use crate::state::snapshot::{Inventory, Snapshot};
 use crate::state::tests::Replica;
 use crate::statements::session_tests::{options_in, parse};
-use crate::sync::lock;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -44,13 +44,13 @@ impl RawStateMachine for PausingMachine {
     const COMMAND_ENCODING: Encoding<Command> = Command::ENCODING;
 
     fn apply(&mut self, command: Command, context: &Context) -> io::Result<bool> {
-        let mut files = lock(&self.files);
+        let mut files = self.files.lock();
         files.index = context.index - 1;
         Ok(files.apply_command(command))
     }
 
     fn snapshot(&self) -> io::Result<Snapshot> {
-        let mut snapshot = lock(&self.files).machine.snapshot()?;
+        let mut snapshot = self.files.lock().machine.snapshot()?;
         if !self.has_initial_state {
             return Ok(snapshot);
         }
@@ -149,7 +149,7 @@ impl TestCluster {
     }
 
     fn write(&self, sql: &str) {
-        let action = lock(&self.files).write_to(DEFAULT, sql);
+        let action = self.files.lock().write_to(DEFAULT, sql);
         self.apply(action);
     }
 
@@ -194,7 +194,7 @@ fn omitted_database_is_replayed_from_the_previous_snapshot() {
     let mut cluster = TestCluster::new();
     cluster.finish_snapshot();
     cluster.write("UPDATE t SET x = 'new'");
-    let stored = lock(&cluster.files).database(DEFAULT).stored();
+    let stored = cluster.files.lock().database(DEFAULT).stored();
     drop(stored.watch::<()>(Err(PagesError::corrupt("injected corruption"))));
     cluster.finish_snapshot();
     assert_eq!(cluster.row(DEFAULT).as_deref(), Ok("new"));
@@ -204,9 +204,12 @@ fn omitted_database_is_replayed_from_the_previous_snapshot() {
 fn corrupt_database_is_rejected_until_the_next_snapshot() {
     let mut cluster = TestCluster::new();
     cluster.apply(Action::Create("other".into(), NewSettings::default()));
-    let write = lock(&cluster.files).write_to("other", "CREATE TABLE t AS SELECT 'other' AS x");
+    let write = cluster
+        .files
+        .lock()
+        .write_to("other", "CREATE TABLE t AS SELECT 'other' AS x");
     cluster.apply(write);
-    let database = lock(&cluster.files).database(DEFAULT);
+    let database = cluster.files.lock().database(DEFAULT);
     let mut copy = Vec::new();
     let view = database.open().and_then(View::open).unwrap();
     view.write_to(&mut copy).unwrap();

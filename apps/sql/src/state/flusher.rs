@@ -8,11 +8,12 @@ use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use littleraft::raw::{LibraryState, LogId};
+use parking_lot::{Condvar, Mutex};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -22,7 +23,6 @@ use crate::files::pages::PagesError;
 use crate::files::platform::sync_databases;
 use crate::state::catalog::Catalog;
 use crate::state::staged::Progress;
-use crate::sync::lock;
 
 /// The backoff between attempts to write the catalog to a full disk.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -120,7 +120,7 @@ impl Flusher {
 
     /// Schedules a sync of `state`, replacing any scheduled sync that has not started yet.
     pub fn flush(&self, state: Checkpoint, obsolete: Vec<PathBuf>) {
-        lock(&self.shared.0).next = Some((state, obsolete));
+        self.shared.0.lock().next = Some((state, obsolete));
         self.shared.1.notify_all();
     }
 
@@ -129,19 +129,19 @@ impl Flusher {
     /// # Errors
     /// Returns the error of the failed sync.
     pub fn check(&self) -> io::Result<()> {
-        let failure = lock(&self.shared.0).failure.clone();
+        let failure = self.shared.0.lock().failure.clone();
         failure.map(io::Error::other).map_or(Ok(()), Err)
     }
 
     /// Returns the position at which a restart would resume.
     pub fn last_persisted(&self) -> (LogId, LibraryState) {
-        lock(&self.shared.0).durable.clone()
+        self.shared.0.lock().durable.clone()
     }
 }
 
 impl Drop for Flusher {
     fn drop(&mut self) {
-        lock(&self.shared.0).is_closed = true;
+        self.shared.0.lock().is_closed = true;
         self.shared.1.notify_all();
         // The panic hook has already reported any panic.
         drop(self.thread.take().map(JoinHandle::join));
@@ -149,24 +149,23 @@ impl Drop for Flusher {
 }
 
 fn run((shared, changed): &(Mutex<Shared>, Condvar), folder: &File, databases: &Databases) {
-    while lock(shared).failure.is_none() {
-        let waited = changed.wait_while(lock(shared), |state| {
-            state.next.is_none() && !state.is_closed
-        });
-        let Some(job) = waited.unwrap_or_else(PoisonError::into_inner).next.take() else {
+    while shared.lock().failure.is_none() {
+        let mut state = shared.lock();
+        changed.wait_while(&mut state, |state| state.next.is_none() && !state.is_closed);
+        let Some(job) = state.next.take() else {
             return;
         };
+        drop(state);
         match flush(&job, folder, databases) {
-            Ok(true) => lock(shared).durable = job.0.last_persisted(),
+            Ok(true) => shared.lock().durable = job.0.last_persisted(),
             Ok(false) => {
-                let is_open = |state: &mut Shared| !state.is_closed;
-                let waited = changed.wait_timeout_while(lock(shared), RETRY_INTERVAL, is_open);
-                let (mut shared, _) = waited.unwrap_or_else(PoisonError::into_inner);
-                if !shared.is_closed {
-                    shared.next.get_or_insert(job);
+                let mut state = shared.lock();
+                changed.wait_while_for(&mut state, |state| !state.is_closed, RETRY_INTERVAL);
+                if !state.is_closed {
+                    state.next.get_or_insert(job);
                 }
             }
-            Err(error) => lock(shared).failure = Some(format!("sync failed: {error}")),
+            Err(error) => shared.lock().failure = Some(format!("sync failed: {error}")),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::Path;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use apps_common::{DiskSpace, unix_nanos};
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use littleraft::raw::{
     Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, LogId, RawStateMachine,
     Stager,
 };
+use parking_lot::Mutex;
 
 use crate::files::databases::Databases;
 use crate::files::directory;
@@ -25,7 +26,6 @@ use crate::state::flusher::{Checkpoint, Flusher};
 use crate::state::receipts::Receipts;
 use crate::state::snapshot::{Inventory, Receiver, Snapshot, SnapshotHeader};
 use crate::state::staged::{Progress, StagedPages};
-use crate::sync::lock;
 
 /// The number of entries, or of payload bytes, after which the state is synced.
 const FLUSH_EVERY: (u64, usize) = (5_000, 64 << 20);
@@ -137,7 +137,7 @@ impl Machine {
             Action::Fork(source, name, settings) => self.fork(index, source, name, settings)?,
             Action::Configure(name, settings) => self.configure(name, settings),
             Action::RequireToken(is_required) | Action::InitializePolicy(is_required) => {
-                let policy = &mut lock(&self.shared.catalog).requires_token;
+                let policy = &mut self.shared.catalog.lock().requires_token;
                 if policy.is_none() || matches!(action, Action::RequireToken(_)) {
                     (*policy, self.is_flush_due) = (Some(is_required), true);
                 }
@@ -153,7 +153,7 @@ impl Machine {
             return Ok(Outcome::Invalid("invalid staged pages"));
         }
         self.staged.add(progress, pages)?;
-        lock(&self.shared.catalog).staged_at = time;
+        self.shared.catalog.lock().staged_at = time;
         Ok(Outcome::Applied)
     }
 
@@ -181,7 +181,7 @@ impl Machine {
         change: &NewPages,
         staged: Option<&StagedPages>,
     ) -> Result<Outcome, PagesError> {
-        let Some(mut record) = lock(&self.shared.catalog).get(&change.name, change.id) else {
+        let Some(mut record) = self.shared.catalog.lock().get(&change.name, change.id) else {
             return Ok(Outcome::Missing(change.name.clone()));
         };
         if change.base != record.stamp.index {
@@ -198,7 +198,7 @@ impl Machine {
         let database = self.shared.databases.get_or_add(record.id, &change.name);
         database.change(pages, record.stamp)?;
         let name = change.name.clone();
-        lock(&self.shared.catalog).databases.insert(name, record);
+        self.shared.catalog.lock().databases.insert(name, record);
         Ok(Outcome::Applied)
     }
 
@@ -209,7 +209,7 @@ impl Machine {
         name: String,
         settings: NewSettings,
     ) -> Result<Outcome, PagesError> {
-        let Some(mut record) = lock(&self.shared.catalog).databases.get(&source).copied() else {
+        let Some(mut record) = self.shared.catalog.lock().databases.get(&source).copied() else {
             return Ok(Outcome::Missing(source));
         };
         let source = (record.id, source.as_str());
@@ -232,7 +232,7 @@ impl Machine {
         if !is_name(&name) {
             return Ok(Outcome::Invalid("invalid database name"));
         }
-        if lock(&self.shared.catalog).databases.contains_key(&name) {
+        if self.shared.catalog.lock().databases.contains_key(&name) {
             return Ok(Outcome::Exists(name));
         }
         let databases = &self.shared.databases;
@@ -246,12 +246,12 @@ impl Machine {
             drop(database.open_to_apply());
         }
         record.settings = record.settings.with(settings);
-        lock(&self.shared.catalog).databases.insert(name, record);
+        self.shared.catalog.lock().databases.insert(name, record);
         Ok(Outcome::Applied)
     }
 
     fn configure(&self, name: String, settings: NewSettings) -> Outcome {
-        let mut catalog = lock(&self.shared.catalog);
+        let mut catalog = self.shared.catalog.lock();
         let Some(record) = catalog.databases.get_mut(&name) else {
             return Outcome::Missing(name);
         };
@@ -260,7 +260,7 @@ impl Machine {
     }
 
     fn delete(&mut self, name: String) -> Outcome {
-        if lock(&self.shared.catalog).databases.remove(&name).is_none() {
+        if self.shared.catalog.lock().databases.remove(&name).is_none() {
             return Outcome::Missing(name);
         }
         self.is_flush_due = true;
@@ -268,7 +268,7 @@ impl Machine {
     }
 
     fn snapshot_with(&self, inventory: Box<dyn Fn() -> Inventory + Send>) -> Snapshot {
-        let catalog = lock(&self.shared.catalog).clone();
+        let catalog = self.shared.catalog.lock().clone();
         let find =
             |(name, record): (&String, &Record)| self.shared.databases.get_or_add(record.id, name);
         let staged = self.staged.progress;
@@ -327,7 +327,7 @@ impl RawStateMachine for Machine {
     fn apply(&mut self, command: Command, context: &Context) -> io::Result<Outcome> {
         self.unflushed.1 += command.payload_bytes();
         let now = unix_nanos(context.time);
-        if now.saturating_sub(lock(&self.shared.catalog).staged_at) > STAGED_FOR {
+        if now.saturating_sub(self.shared.catalog.lock().staged_at) > STAGED_FOR {
             self.forget_staged();
         }
         let outcome = self.dispatch(context.index, now, command.action)?;
@@ -344,7 +344,7 @@ impl RawStateMachine for Machine {
     /// Hashes only the catalog. The digest still covers the database files, because they are
     /// verified against the checksums in the catalog.
     fn digest(&self) -> Option<u64> {
-        let catalog = lock(&self.shared.catalog);
+        let catalog = self.shared.catalog.lock();
         let part = |record: &Record| record.stamp.checksum.wrapping_mul(2 * record.id + 1);
         let parts = catalog.databases.values().map(part);
         Some(parts.fold(0, u64::wrapping_add))
@@ -361,7 +361,7 @@ impl RawStateMachine for Machine {
         let head = SnapshotHeader::read(head)?;
         self.staged = StagedPages::open(self.shared.databases.directory(), head.staged)?;
         expect_all(&self.shared.databases, &head.catalog);
-        *lock(&self.shared.catalog) = head.catalog;
+        *self.shared.catalog.lock() = head.catalog;
         self.local.receipts.record_gap();
         self.is_flush_due = true;
         Ok(())
@@ -379,7 +379,7 @@ impl DurableStateMachine for Machine {
             let state = Checkpoint {
                 position: (upto.index, upto.term),
                 library: library.0.to_vec(),
-                catalog: lock(&self.shared.catalog).clone(),
+                catalog: self.shared.catalog.lock().clone(),
                 staged: self.staged.progress,
             };
             self.flusher.flush(state, self.staged.earlier_files()?);
@@ -396,7 +396,7 @@ impl DurableStateMachine for Machine {
     /// Ignores the database files, which are ahead of the catalog after a crash or a staged
     /// snapshot, and are verified against it.
     fn is_empty(&self) -> io::Result<bool> {
-        Ok(*lock(&self.shared.catalog) == Catalog::default())
+        Ok(*self.shared.catalog.lock() == Catalog::default())
     }
 
     fn stager(&self) -> Option<Arc<dyn Stager>> {

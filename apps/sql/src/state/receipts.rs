@@ -7,12 +7,10 @@
 //! the forwarding replica keeps the receipt.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-
-use crate::sync::lock;
 
 /// Proof that a request has committed changes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,13 +48,13 @@ impl Receipts {
     pub fn expect(&self) -> ReceiptGuard<'_> {
         let receipts = self;
         let call = rand::random();
-        lock(&self.0).insert(call, ReceiptStatus::Nothing);
+        self.0.lock().insert(call, ReceiptStatus::Nothing);
         ReceiptGuard { receipts, call }
     }
 
     /// Records the receipts of a command that took effect.
     pub fn note(&self, receipts: Vec<Receipt>) {
-        let mut awaited = lock(&self.0);
+        let mut awaited = self.0.lock();
         for receipt in receipts {
             if let Some(found) = awaited.get_mut(&receipt.call) {
                 *found = receipt
@@ -69,7 +67,7 @@ impl Receipts {
     /// Records that a snapshot has replaced log entries. Those entries may have contained the
     /// receipt of any pending request.
     pub fn record_gap(&self) {
-        let mut awaited = lock(&self.0);
+        let mut awaited = self.0.lock();
         let open = awaited
             .values_mut()
             .filter(|found| **found == ReceiptStatus::Nothing);
@@ -80,12 +78,12 @@ impl Receipts {
 impl ReceiptGuard<'_> {
     /// Returns the request's outcome according to the entries applied so far.
     pub fn found(&self) -> ReceiptStatus {
-        lock(&self.receipts.0)[&self.call].clone()
+        self.receipts.0.lock()[&self.call].clone()
     }
 }
 
 impl Drop for ReceiptGuard<'_> {
     fn drop(&mut self) {
-        lock(&self.receipts.0).remove(&self.call);
+        self.receipts.0.lock().remove(&self.call);
     }
 }

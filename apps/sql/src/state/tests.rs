@@ -9,6 +9,7 @@ use std::{fs, io};
 use apps_common::Restorable;
 use littleraft::Context;
 use littleraft::raw::{Bytes, DurableStateMachine, LibraryState, LogId, RawStateMachine};
+use parking_lot::Mutex;
 use rusqlite::Connection;
 use rusqlite::types::Value;
 use tempfile::TempDir;
@@ -25,7 +26,6 @@ use crate::state::staged::Progress;
 use crate::statements::change::{begin, take};
 use crate::statements::client::Client;
 use crate::statements::temp_files::TempBudget;
-use crate::sync::lock;
 
 /// A state machine and its directory. Methods without a `name` parameter use the default database.
 pub struct Replica {
@@ -77,7 +77,7 @@ impl Replica {
     }
 
     pub fn database(&self, name: &str) -> Arc<Database> {
-        let id = lock(&self.machine.shared.catalog).databases[name].id;
+        let id = self.machine.shared.catalog.lock().databases[name].id;
         self.machine
             .shared
             .databases
@@ -101,9 +101,7 @@ impl Replica {
         let client = Client::open(path, 0, budget).expect("connection should open");
         let connection =
             Arc::into_inner(client.connection).expect("connection should have no other owner");
-        connection
-            .into_inner()
-            .expect("lock should not be poisoned")
+        connection.into_inner()
     }
 
     fn turn(&self) -> WritePermit {
@@ -338,11 +336,11 @@ fn only_one_of_two_conflicting_changes_applies() {
 fn apply_rolls_back_a_client_transaction() {
     let mut replica = Replica::new();
     let change = small(replica.write("CREATE TABLE a (x)"));
-    let client = Arc::new(std::sync::Mutex::new(replica.client()));
+    let client = Arc::new(Mutex::new(replica.client()));
     let turn = replica.turn();
     let interrupt;
     {
-        let client = client.lock().expect("lock should not be poisoned");
+        let client = client.lock();
         client
             .execute_batch("BEGIN IMMEDIATE; CREATE TABLE b (x)")
             .expect("write transaction should begin");
@@ -350,22 +348,17 @@ fn apply_rolls_back_a_client_transaction() {
     }
     turn.begin_writing(&client, interrupt);
     assert!(replica.apply(&change));
-    assert!(
-        client
-            .lock()
-            .expect("lock should not be poisoned")
-            .is_autocommit()
-    );
+    assert!(client.lock().is_autocommit());
 }
 
 #[test]
 fn preempted_writer_proposes_nothing() {
     let mut replica = Replica::new();
     let change = small(replica.write("CREATE TABLE a (x)"));
-    let client = Arc::new(std::sync::Mutex::new(replica.client()));
+    let client = Arc::new(Mutex::new(replica.client()));
     let turn = replica.turn();
     std::thread::scope(|scope| {
-        let writes = client.lock().expect("lock should not be poisoned");
+        let writes = client.lock();
         writes
             .execute_batch("BEGIN IMMEDIATE")
             .expect("write transaction should begin");
@@ -452,11 +445,11 @@ fn invalid_command_is_rejected_before_and_after_restart() {
     let right = replica.write("CREATE TABLE b (x); INSERT INTO a VALUES (1)");
     let invalid = invalid_commands(&replica, &right);
     let apply_remaining = |replica: &mut Replica| {
-        let catalog = lock(&replica.machine.shared.catalog).clone();
+        let catalog = replica.machine.shared.catalog.lock().clone();
         for (number, command) in invalid.iter().enumerate() {
             assert!(!replica.apply(command), "command {number}");
         }
-        assert_eq!(*lock(&replica.machine.shared.catalog), catalog);
+        assert_eq!(*replica.machine.shared.catalog.lock(), catalog);
         assert!(replica.apply(&small(right.clone())));
         assert_eq!(replica.dump(), ["a: [[Integer(1)]]", "b: []"]);
     };

@@ -1,14 +1,14 @@
 //! The queue of a database's writer.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::failure::Failure;
 use crate::statements::call::Call;
-use crate::sync::lock;
 
 /// The requests that are waiting for a database's writer.
 #[derive(Default)]
@@ -34,7 +34,7 @@ pub type Outcome = Result<Option<Bytes>, Failure>;
 impl CallQueue {
     /// Enqueues a request. Returns whether a writer must be started.
     pub(super) fn add(&self, call: QueuedCall) -> bool {
-        let mut calls = lock(&self.0);
+        let mut calls = self.0.lock();
         calls.waiting.push_back(call);
         !std::mem::replace(&mut calls.has_writer, true)
     }
@@ -42,7 +42,7 @@ impl CallQueue {
     /// Returns whether more requests are waiting for the writer. If none are, the writer exits, and
     /// the next request starts a new writer.
     pub(super) fn has_more(&self) -> bool {
-        let mut calls = lock(&self.0);
+        let mut calls = self.0.lock();
         calls.has_writer = !calls.waiting.is_empty();
         calls.has_writer
     }
@@ -50,7 +50,7 @@ impl CallQueue {
     /// Dequeues the next request if it satisfies `fits`. Requests whose clients have disconnected
     /// are dropped.
     pub(super) fn next_if(&self, fits: impl FnOnce(&mut QueuedCall) -> bool) -> Option<QueuedCall> {
-        let waiting = &mut lock(&self.0).waiting;
+        let waiting = &mut self.0.lock().waiting;
         while waiting
             .pop_front_if(|queued| queued.outcome.is_closed())
             .is_some()
@@ -60,13 +60,13 @@ impl CallQueue {
 
     /// Requeues calls at the front.
     pub(super) fn put_back(&self, calls: impl DoubleEndedIterator<Item = QueuedCall>) {
-        let waiting = &mut lock(&self.0).waiting;
+        let waiting = &mut self.0.lock().waiting;
         calls.rev().for_each(|call| waiting.push_front(call));
     }
 
     /// Ends all waiting requests with an error.
     pub(super) fn fail_all(&self, failure: &Failure) {
-        let waiting = std::mem::take(&mut lock(&self.0).waiting);
+        let waiting = std::mem::take(&mut self.0.lock().waiting);
         for queued in waiting {
             queued.end(Err(failure.clone()));
         }
@@ -74,7 +74,7 @@ impl CallQueue {
 
     /// Returns the number of queued calls.
     pub fn count(&self) -> usize {
-        lock(&self.0).waiting.len()
+        self.0.lock().waiting.len()
     }
 }
 

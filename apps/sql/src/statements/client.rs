@@ -4,9 +4,10 @@
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization, TransactionOperation};
 use rusqlite::limits::Limit;
 use rusqlite::{CachedStatement, Connection, MAIN_DB, Statement, TransactionState};
@@ -22,7 +23,6 @@ use crate::statements::sandbox::{self, STEPS, is_rejected_call, rejection};
 use crate::statements::script::{Parsed, Script};
 use crate::statements::temp_files::TempBudget;
 use crate::statements::tokens::is_vacuum;
-use crate::sync::lock;
 
 /// The maximum size of a string, blob or row. A larger value would not fit in a request or
 /// response.
@@ -240,7 +240,7 @@ impl Client {
         })));
         let authorizer = Arc::clone(&watched);
         connection.authorizer(Some(move |context: AuthContext<'_>| {
-            lock(&authorizer.0).authorize(context)
+            authorizer.0.lock().authorize(context)
         }))?;
         connection.progress_handler(STEPS, Some(watched.interrupt_check()))?;
         Ok(Self {
@@ -259,9 +259,9 @@ impl Client {
     /// Returns whether all settings that affect statements have their default values on this
     /// connection.
     pub fn has_default_settings(&self) -> bool {
-        let connection = lock(&self.connection);
+        let connection = self.connection.lock();
         let read = |sql| connection.query_row(sql, [], |row| row.get(0));
-        let is_modified = lock(&self.watched.0).is_modified;
+        let is_modified = self.watched.0.lock().is_modified;
         !is_modified || SETTINGS.iter().all(|&(sql, usual)| read(sql) == Ok(usual))
     }
 }
@@ -270,33 +270,33 @@ impl HookState {
     /// Configures subsequent statements to be interrupted after running for `statement_max`, or
     /// when `caller` disconnects.
     pub fn set_interrupt(&self, caller: Option<Caller>, statement_max: Duration) {
-        let mut watch = lock(&self.0);
+        let mut watch = self.0.lock();
         (watch.caller, watch.statement_max) = (caller, statement_max);
     }
 
     /// Returns a progress handler that interrupts the client's statements.
     pub fn interrupt_check(self: &Arc<Self>) -> impl Fn() -> bool + Send + use<> {
         let state = Arc::clone(self);
-        move || lock(&state.0).should_interrupt()
+        move || state.0.lock().should_interrupt()
     }
 
     /// Records that the next statement takes a new snapshot.
     pub fn start_snapshot(&self) {
-        let mut watch = lock(&self.0);
+        let mut watch = self.0.lock();
         (watch.snapshot_started, watch.is_aborted) = (Instant::now(), false);
     }
 
     /// Interrupts the client's statements if their snapshot is older than `age`. Returns whether
     /// the snapshot is aborted.
     pub fn abort_if_older(&self, age: Duration) -> bool {
-        let mut watch = lock(&self.0);
+        let mut watch = self.0.lock();
         watch.is_aborted |= watch.snapshot_started.elapsed() > age;
         watch.is_aborted
     }
 
     /// Rolls back the transaction if its snapshot was aborted while the connection was in use.
     pub fn complete_abort(&self, connection: &Connection) {
-        let is_aborted = std::mem::take(&mut lock(&self.0).is_aborted);
+        let is_aborted = std::mem::take(&mut self.0.lock().is_aborted);
         if is_aborted {
             end_snapshot(connection);
         }
@@ -304,13 +304,13 @@ impl HookState {
 
     /// Returns whether the client has disconnected.
     pub fn is_canceled(&self) -> bool {
-        lock(&self.0).is_canceled()
+        self.0.lock().is_canceled()
     }
 
     /// Returns whether the connection is at this schema version, and no statement has changed the
     /// schema or a setting.
     pub fn is_unmodified_at(&self, schema_version: u64) -> bool {
-        let watch = lock(&self.0);
+        let watch = self.0.lock();
         !watch.is_modified && watch.schema_version == schema_version
     }
 
@@ -322,7 +322,7 @@ impl HookState {
         if self.is_unmodified_at(schema_version) {
             return Ok(());
         }
-        lock(&self.0).is_modified = true;
+        self.0.lock().is_modified = true;
         // SQLite prepares statements against its cached schema, which may be outdated. This pragma
         // discards the cached schema without starting a read transaction.
         connection.execute_batch("PRAGMA writable_schema = RESET")
@@ -331,12 +331,12 @@ impl HookState {
     /// Runs `work` with the authorizer, the timeout, and the memory and disk limits for client
     /// statements enabled.
     pub fn for_client<T>(&self, work: impl FnOnce() -> T) -> T {
-        let mut watch = lock(&self.0);
+        let mut watch = self.0.lock();
         (watch.until, watch.is_client) = (Instant::now() + watch.statement_max, true);
         let temp = watch.temp.clone();
         drop(watch);
         let result = temp.charge(|| memory::limited(work));
-        lock(&self.0).is_client = false;
+        self.0.lock().is_client = false;
         result
     }
 
@@ -353,7 +353,7 @@ impl HookState {
     /// and its client is still connected, the statement was preempted by the state machine.
     pub fn explain(&self, failure: Failure) -> Failure {
         match failure.code {
-            "SQLITE_INTERRUPT" if !lock(&self.0).is_over() => Failure::write_permit_lost(),
+            "SQLITE_INTERRUPT" if !self.0.lock().is_over() => Failure::write_permit_lost(),
             _ => failure,
         }
     }
@@ -369,7 +369,7 @@ impl HookState {
     ) -> Result<Prepared<'a>, Failure> {
         let is_read_only = is_read_only_begin(sql);
         let sql = if is_read_only { "BEGIN" } else { sql };
-        let mut watch = lock(&self.0);
+        let mut watch = self.0.lock();
         watch.is_modified |= !Verb::of(sql).is_plain();
         // Do not cache SQL that starts or ends with Unicode whitespace. `rusqlite` trims such
         // characters before caching a statement, but SQLite does not treat them as whitespace.
@@ -388,7 +388,7 @@ impl HookState {
                 let prepared = self.observe(connection, || self.prepare_only(connection, sql))?;
                 let prepared = prepared.expect("SQL should contain a statement");
                 if may_keep {
-                    lock(&self.0).learn(sql, &prepared.seen);
+                    self.0.lock().learn(sql, &prepared.seen);
                 }
                 prepared
             }
@@ -406,9 +406,9 @@ impl HookState {
     ) -> rusqlite::Result<Option<Parsed<'a>>> {
         let mut statements = Script::new(connection, sql);
         let first = statements.prepare_next()?.ok_or(rusqlite::Error::Empty)?;
-        lock(&self.0).rejects_all = true;
+        self.0.lock().rejects_all = true;
         let second = statements.prepare_next();
-        lock(&self.0).rejects_all = false;
+        self.0.lock().rejects_all = false;
         match second {
             Ok(None) => Ok(Some(first)),
             _ => Err(rusqlite::Error::MultipleStatement),
@@ -424,7 +424,7 @@ impl HookState {
         connection: &'a Connection,
         next: impl FnOnce() -> rusqlite::Result<Option<Parsed<'a>>>,
     ) -> Result<Option<Prepared<'a>>, Failure> {
-        lock(&self.0).is_modified = true;
+        self.0.lock().is_modified = true;
         self.observe(connection, next)
     }
 
@@ -433,9 +433,9 @@ impl HookState {
         connection: &'a Connection,
         prepare: impl FnOnce() -> rusqlite::Result<Option<Parsed<'a>>>,
     ) -> Result<Option<Prepared<'a>>, Failure> {
-        lock(&self.0).seen = StatementInfo::default();
+        self.0.lock().seen = StatementInfo::default();
         let statement = self.for_client(prepare);
-        let mut seen = lock(&self.0).seen.clone();
+        let mut seen = self.0.lock().seen.clone();
         if let Some(rejection) = seen.rejection {
             return Err(Failure::new("SQLITE_AUTH", rejection));
         }

@@ -8,15 +8,15 @@
 //! A stream has no connection of its own between transactions. Both functions therefore fail if the
 //! statement that they would describe may have run on another connection.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rusqlite::Connection;
 
 use crate::statements::ffi::{
     ChangeCounts, replace_changes_function, replace_last_insert_rowid_function,
     set_last_insert_rowid,
 };
-use crate::sync::lock;
 
 /// The error for `changes()` on a connection that has not run a statement that changes rows.
 pub const NO_CHANGES: &str = "changes() requires an earlier INSERT, UPDATE or DELETE in the same \
@@ -56,7 +56,7 @@ impl Counters {
         let rowid = connection.last_insert_rowid();
         let result = work();
         set_last_insert_rowid(connection, rowid);
-        *lock(&self.0) = Some(Saved {
+        *self.0.lock() = Some(Saved {
             changes,
             overwritten_by: ChangeCounts::of(connection),
         });
@@ -65,11 +65,11 @@ impl Counters {
 
     /// Discards the saved count after a client's `INSERT`, `UPDATE` or `DELETE`.
     pub fn reset(&self) {
-        *lock(&self.0) = None;
+        *self.0.lock() = None;
     }
 
     fn changes(&self, counts: ChangeCounts) -> i64 {
-        let saved = lock(&self.0).filter(|saved| saved.overwritten_by == counts);
+        let saved = self.0.lock().filter(|saved| saved.overwritten_by == counts);
         saved.map_or(counts.last, |saved| saved.changes)
     }
 }

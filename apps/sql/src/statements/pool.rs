@@ -2,14 +2,14 @@
 
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rusqlite::Connection;
 
 use crate::statements::client::{Client, HookState, end_snapshot, has_snapshot, set_read_only};
 use crate::statements::temp_files::TempBudget;
-use crate::sync::lock;
 
 /// The number of concurrent short reads per database, which is also the size of its connection
 /// pool.
@@ -50,14 +50,14 @@ impl Pool {
     pub fn take(&self, path: &Path, version: u64, role: Role) -> rusqlite::Result<Client> {
         let is_fit =
             |client: &Client| client.watched.is_unmodified_at(version) && client.age() < AGE_MAX;
-        let idle = lock(self.of(role)).pop();
+        let idle = self.of(role).lock().pop();
         if let Some(client) = idle.filter(is_fit) {
             return Ok(client);
         }
         let client = Client::open(path, version, TempBudget::new(path, &self.temp_bytes))?;
-        set_read_only(&lock(&client.connection), role == Role::Reader)?;
+        set_read_only(&client.connection.lock(), role == Role::Reader)?;
         if role == Role::Reader {
-            let mut all = lock(&self.all_readers);
+            let mut all = self.all_readers.lock();
             all.retain(|(connection, _)| connection.strong_count() > 0);
             let watched = Arc::downgrade(&client.watched);
             all.push((Arc::downgrade(&client.connection), watched));
@@ -69,13 +69,13 @@ impl Pool {
     /// not wait for a connection that is in use, because the connection's session may be waiting
     /// for the caller.
     pub fn abort_readers(&self, age: Duration) {
-        let all = lock(&self.all_readers).clone();
+        let all = self.all_readers.lock().clone();
         for (connection, watched) in all {
             if watched
                 .upgrade()
                 .is_some_and(|watch| watch.abort_if_older(age))
                 && let Some(connection) = connection.upgrade()
-                && let Ok(connection) = connection.try_lock()
+                && let Some(connection) = connection.try_lock()
             {
                 end_snapshot(&connection);
             }
@@ -85,14 +85,11 @@ impl Pool {
     /// Runs `work` unless a session holds a snapshot or is running a statement. No session can take
     /// a snapshot until `work` returns.
     pub fn if_no_snapshots(&self, work: impl FnOnce()) {
-        let all = lock(&self.all_readers);
+        let all = self.all_readers.lock();
         let connections = Vec::from_iter(all.iter().filter_map(|(weak, _)| weak.upgrade()));
-        let idle = connections.iter().map(|connection| {
-            connection
-                .try_lock()
-                .ok()
-                .filter(|guard| !has_snapshot(guard))
-        });
+        let idle = connections
+            .iter()
+            .map(|connection| connection.try_lock().filter(|guard| !has_snapshot(guard)));
         if let Some(_guards) = idle.collect::<Option<Vec<_>>>() {
             work();
         }
@@ -100,10 +97,10 @@ impl Pool {
 
     /// Returns a connection to the pool, unless it has an open transaction or a snapshot, or the pool is full.
     pub fn put(&self, client: Client, role: Role) {
-        let connection = lock(&client.connection);
+        let connection = client.connection.lock();
         let is_idle = connection.is_autocommit() && !has_snapshot(&connection);
         drop(connection);
-        let mut idle = lock(self.of(role));
+        let mut idle = self.of(role).lock();
         if is_idle && idle.len() < READERS {
             idle.push(client);
         }

@@ -18,7 +18,6 @@ use crate::statements::keywords::is_deletion;
 use crate::statements::pool::Role;
 use crate::statements::script::Script;
 use crate::statements::{vacuum, value};
-use crate::sync::lock;
 
 /// A client's connection and transaction state.
 pub struct Session {
@@ -132,7 +131,7 @@ impl Session {
 
     /// Rolls back the open transaction, if any. The client's next statement then fails.
     pub fn abort_transaction(&mut self) {
-        roll_back(&lock(&self.client.connection));
+        roll_back(&self.client.connection.lock());
         if let Some(transaction) = &mut self.transaction {
             transaction.writes = None;
         }
@@ -419,14 +418,14 @@ impl Session {
 impl Statements for Session {
     fn execute<T: Default>(&mut self, sql: &str, run: Run<'_, T>) -> Result<T, Failure> {
         let connection = Arc::clone(&self.client.connection);
-        let connection = lock(&connection);
+        let connection = connection.lock();
         let prepared = self.prepare_one(&connection, sql)?;
         self.run(prepared, run)
     }
 
     fn execute_all(&mut self, sql: &str) -> Result<(), Failure> {
         let client = self.client.clone();
-        let connection = lock(&client.connection);
+        let connection = client.connection.lock();
         let mut script = Script::new(&connection, sql);
         let mut next = || {
             client
@@ -445,7 +444,7 @@ impl Statements for Session {
     }
 
     fn describe<T>(&mut self, sql: &str, inspect: fn(&Statement<'_>) -> T) -> Result<T, Failure> {
-        let connection = lock(&self.client.connection);
+        let connection = self.client.connection.lock();
         Ok(inspect(&self.prepare_one(&connection, sql)?.statement))
     }
 

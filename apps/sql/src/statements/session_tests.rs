@@ -123,10 +123,7 @@ impl Database {
     pub fn command(&self, sql: &str) -> Command {
         let client = self.client();
         let file = self.file();
-        let client = client
-            .connection
-            .lock()
-            .expect("lock should not be poisoned");
+        let client = client.connection.lock();
         let before = begin(&client, 100).expect("write transaction should begin");
         client.execute_batch(sql).expect(sql);
         let (base, pages) = take(&client, &file.frames, before).expect("pages should be captured");

@@ -1,14 +1,14 @@
 //! Sessions that persist between HTTP requests. A client identifies its session with a *baton*.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::time::interval;
 
 use crate::failure::Failure;
 use crate::statements::session::Session;
-use crate::sync::lock;
 
 /// The default idle timeout for a write transaction. It is short because the transaction blocks
 /// other writers.
@@ -58,7 +58,7 @@ impl Streams {
 
     /// Rolls back the write transactions and removes the sessions that have timed out at `now`.
     pub fn expire(&self, now: Instant, write_timeout: Duration) {
-        lock(&self.waiting).retain(|_, stream| {
+        self.waiting.lock().retain(|_, stream| {
             let idle = now.saturating_duration_since(stream.since);
             if idle > write_timeout && stream.session.writes() {
                 stream.session.abort_transaction();
@@ -69,7 +69,7 @@ impl Streams {
 
     /// Returns the number of idle sessions.
     pub fn count(&self) -> usize {
-        lock(&self.waiting).len()
+        self.waiting.lock().len()
     }
 
     /// Removes and returns the session for a baton. Each baton is valid once.
@@ -77,7 +77,7 @@ impl Streams {
     /// # Errors
     /// Returns an error if the session has expired, or belongs to another replica or database.
     pub fn take(&self, baton: &str, database: u64) -> Result<Session, Failure> {
-        let waiting = lock(&self.waiting).remove(baton);
+        let waiting = self.waiting.lock().remove(baton);
         // The caller's token was checked for this database only.
         let waiting =
             waiting.filter(|stream| stream.session.database.id == database && stream.is_current());
@@ -98,7 +98,7 @@ impl Streams {
         }
         let baton = format!("{:032x}", rand::random::<u128>());
         let since = Instant::now();
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = self.waiting.lock();
         // If the store is full, the session is dropped. The client still receives a baton, because
         // a client without a baton would send the rest of its transaction to a new session. To
         // leave room for other databases, a database never uses more slots than remain free.

@@ -8,7 +8,6 @@ use rusqlite::types::Value;
 use serde_json::json;
 
 use crate::statements::session_tests::{Database, pipeline};
-use crate::sync::lock;
 
 const ENDPOINTS: [&str; 3] = ["/v2/pipeline", "/v3/pipeline", "/v3/cursor"];
 
@@ -85,7 +84,7 @@ fn insert_statement(values: &[Value], is_named: bool) -> String {
 
 fn stored_values(database: &Database) -> Vec<Value> {
     let client = database.client();
-    let connection = lock(&client.connection);
+    let connection = client.connection.lock();
     let mut select = connection.prepare("SELECT x FROM t").unwrap();
     let rows = select.query_map([], |row| row.get(0)).unwrap();
     rows.map(Result::unwrap).collect()

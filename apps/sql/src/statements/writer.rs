@@ -25,7 +25,6 @@ use crate::statements::change::{self, roll_back, take};
 use crate::statements::client::Client;
 use crate::statements::pool::Role;
 use crate::statements::shared::{Exit, SharedResponse, SharedTransaction};
-use crate::sync::lock;
 
 /// The time after which no more requests are added to a shared transaction.
 const JOINING: Duration = Duration::from_millis(20);
@@ -103,7 +102,7 @@ impl Writer {
         let client = file.connect(Role::Writer)?;
         let mut group = Group::default();
         let ending = self.run_group(&file, &client, &turn, &mut group);
-        roll_back(&lock(&client.connection));
+        roll_back(&client.connection.lock());
         // If the state machine has preempted the writer, any statement may have been interrupted.
         let ending = if turn.end_writing() {
             ending?
@@ -139,7 +138,7 @@ impl Writer {
         group: &mut Group,
     ) -> Result<LocalOutcome, Failure> {
         let settings = self.service.record(&self.database)?.settings;
-        let connection = lock(&client.connection);
+        let connection = client.connection.lock();
         turn.begin_writing(&client.connection, connection.get_interrupt_handle());
         let count = change::begin(&connection, settings.max_count())?;
         client.watched.move_to(&connection, file.schema_version())?;
