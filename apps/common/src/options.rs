@@ -13,7 +13,7 @@ use littleraft_archive::args::WriteArgs;
 
 use crate::admin::AdminOptions;
 use crate::archive::{ArchiveHandle, init_logging, raise_log_retention};
-use crate::layout::{DEFAULT_MEMBERS, STATE_DIR, check_format, cluster_token, record_format};
+use crate::layout::{DEFAULT_MEMBERS, check_format, cluster_token, record_format};
 use crate::metrics::Metrics;
 use crate::process::exit_on_stdin_eof;
 use crate::replay::Restorable;
@@ -118,15 +118,12 @@ impl ReplicaOptions {
     /// after each repair.
     ///
     /// # Errors
-    /// Returns an error if the replica cannot start, or the data directory contains one of
-    /// `old_files`, in which earlier versions kept the state.
+    /// See [`start`](Self::start).
     pub fn start_durable<M: DurableStateMachine + Restorable>(
         &self,
         name: &str,
-        old_files: &[&str],
         open: impl FnMut(&Path) -> std::io::Result<M> + Send + 'static,
     ) -> Result<Started<M>, Box<dyn Error>> {
-        self.reject_old_layout(old_files)?;
         let mut config = Config::default();
         if self.archive.archive_url.is_some() {
             raise_log_retention(&mut config);
@@ -153,20 +150,5 @@ impl ReplicaOptions {
             return Ok(builder.members(self.members.clone()));
         };
         Ok(builder.join(&self.join).address(address))
-    }
-
-    /// Without this check, the state in an old data directory would appear to be empty.
-    fn reject_old_layout(&self, old_files: &[&str]) -> Result<(), Box<dyn Error>> {
-        for name in old_files {
-            if self.data_dir.join(name).try_exists()? {
-                let dir = self.data_dir.display();
-                return Err(format!(
-                    "{dir} has the layout of an older version (`{name}` is outside of \
-                     `{STATE_DIR}`); run that version"
-                )
-                .into());
-            }
-        }
-        Ok(())
     }
 }

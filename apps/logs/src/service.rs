@@ -33,8 +33,6 @@ use crate::permits::Permits;
 use crate::rejection::Rejections;
 use crate::tenant::Tenants;
 
-/// The names of the files and subdirectories in which earlier versions kept the state.
-const OLD_FILES: &[&str] = &["lines"];
 /// The maximum number of concurrent queries, each of which may hold a chunk in memory.
 const READERS_MAX: usize = 4;
 /// The maximum duration of a query.
@@ -116,7 +114,7 @@ impl Service {
         let started = loop {
             let local = local.clone();
             let factory = move |dir: &Path| Ok(Machine::create(dir)?.with_local(local.clone()));
-            match options.start_durable(Machine::CLUSTER_NAME, OLD_FILES, factory) {
+            match options.start_durable(Machine::CLUSTER_NAME, factory) {
                 // Startup needs disk space to restore a snapshot that was received before the
                 // restart.
                 Err(error) if error.downcast_ref().is_some_and(is_disk_full) => {

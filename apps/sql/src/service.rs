@@ -16,7 +16,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::failure::Failure;
 use crate::files::database::Database;
-use crate::files::directory::{CATALOG, DATABASES};
 use crate::files::open::{Change, OpenFile};
 use crate::files::pages::Page;
 use crate::files::write_queue::WritePermit;
@@ -29,8 +28,6 @@ use crate::state::staged::Progress;
 
 /// The maximum number of pages per log entry (4 MB).
 const PAGES_MAX: usize = 1_000;
-/// The names of the files and subdirectories in which earlier versions kept the state.
-const OLD_FILES: &[&str] = &[DATABASES, CATALOG, "database.sqlite"];
 
 /// The current term and its leader, if known.
 pub type Leadership = Option<(u64, ReplicaId)>;
@@ -82,9 +79,7 @@ impl Service {
             current,
         };
         let (replica, archiving, metrics) =
-            options.start_durable(Machine::CLUSTER_NAME, OLD_FILES, move |dir| {
-                factory.open(dir)
-            })?;
+            options.start_durable(Machine::CLUSTER_NAME, move |dir| factory.open(dir))?;
         disk.attach(&replica);
         let (sender, leadership) = watch::channel(None);
         tokio::spawn(follow_leadership(StatusChanges::new(&replica), sender));

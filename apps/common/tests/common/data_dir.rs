@@ -8,17 +8,6 @@ use littleraft_test_support::{eventually, free_address};
 use super::archived::Archived;
 use super::program::Program;
 
-/// Checks that `binary` refuses to start if its data directory contains `old_file`.
-pub fn check_old_layout_is_rejected(binary: &'static str, old_file: &str) {
-    let cluster = Archived::new(binary, 1);
-    fs::create_dir_all(cluster.path("1").join(old_file)).unwrap();
-    // If the replica starts despite the old file, it exits successfully when stdin closes.
-    let result = cluster.run_for(1, &["serve", "--with-parent", "--listen=127.0.0.1:0"]);
-    let error = result.unwrap_err();
-    assert!(error.contains("layout of an older version"), "{error}");
-    assert!(!cluster.path("1/state").exists());
-}
-
 /// Deletes the log of one running replica and the whole data directory of another replica. Both
 /// replicas must be repaired without a process restart, and must then serve all data. `write`
 /// idempotently adds one item through a replica, and `count` returns the number of items in that

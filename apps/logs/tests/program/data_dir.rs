@@ -1,4 +1,4 @@
-//! Tests data directories that are outdated, or that are lost while the replica runs.
+//! Tests data directories that are lost or corrupted.
 
 use std::time::SystemTime;
 
@@ -7,11 +7,6 @@ use crate::common::program::Program;
 use serde_json::json;
 
 const LOGS: &str = env!("CARGO_BIN_EXE_little-raft-logs");
-
-#[test]
-fn old_layout_is_rejected() {
-    data_dir::check_old_layout_is_rejected(LOGS, "lines");
-}
 
 #[test]
 fn lost_replicas_are_repaired_or_recovered() {

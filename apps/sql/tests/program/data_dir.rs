@@ -1,4 +1,4 @@
-//! Tests data directories that are outdated, or that are lost while the replica runs.
+//! Tests data directories that are lost or corrupted.
 
 use crate::common::data_dir::{self, ensure};
 use crate::common::program::Program;
@@ -19,13 +19,6 @@ fn execute(sql: &Program, headers: &str, statement: &str) -> Result<Vec<Value>, 
     let body: Value = serde_json::from_str(body).unwrap();
     let rows = body["results"][0]["response"]["result"]["rows"].as_array();
     rows.cloned().ok_or(response)
-}
-
-#[test]
-fn old_layout_is_rejected() {
-    for old_file in ["databases", "catalog", "database.sqlite"] {
-        data_dir::check_old_layout_is_rejected(SQL, old_file);
-    }
 }
 
 #[test]
