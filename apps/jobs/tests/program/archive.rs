@@ -4,11 +4,10 @@ use std::io::{BufRead, BufReader, Write, read_to_string};
 use std::sync::mpsc;
 use std::{fs, thread};
 
+use apps_testing::archived::Archived;
+use apps_testing::data_dir::ensure;
+use apps_testing::program::Program;
 use littleraft_test_support::{eventually, free_address};
-
-use crate::common::archived::Archived;
-use crate::common::data_dir::ensure;
-use crate::common::program::Program;
 
 const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");
 

@@ -2,8 +2,8 @@
 
 #![cfg(target_os = "linux")]
 
-use crate::common::full_disk::{App, Cluster, Keys, Response, ensure};
-use crate::common::program::Program;
+use apps_testing::full_disk::{App, Cluster, Keys, Response, ensure};
+use apps_testing::program::Program;
 
 const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");
 

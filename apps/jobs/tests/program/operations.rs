@@ -7,12 +7,11 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use apps_common::Connector;
+use apps_testing::archived::Archived;
+use apps_testing::data_dir::check_backup_is_restored;
+use apps_testing::program::Program;
+use apps_testing::tls::{self, PEER, SERVER, connector, exchange};
 use littleraft_test_support::{eventually, free_address};
-
-use crate::common::archived::Archived;
-use crate::common::data_dir::check_backup_is_restored;
-use crate::common::program::Program;
-use crate::common::tls::{self, PEER, SERVER, connector, exchange};
 
 const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");
 const PUT: &str = "put 0 0 60 1\r\nx\r\nquit\r\n";

@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
-use crate::common::archived::Archived;
-use crate::common::program::Program;
+use apps_testing::archived::Archived;
+use apps_testing::program::Program;
 use serde_json::{Value, json};
 
 fn push(logs: &Program, text: &str) {

@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
-use crate::common::data_dir::{self, ensure};
-use crate::common::program::Program;
+use apps_testing::data_dir::{self, ensure};
+use apps_testing::program::Program;
 use serde_json::json;
 
 const LOGS: &str = env!("CARGO_BIN_EXE_little-raft-logs");

@@ -5,11 +5,10 @@
 use std::fs;
 use std::time::SystemTime;
 
+use apps_testing::full_disk::{App, Cluster, Disk, Keys, Response, ensure};
+use apps_testing::program::Program;
 use littleraft_test_support::eventually;
 use serde_json::{Value, json};
-
-use crate::common::full_disk::{App, Cluster, Disk, Keys, Response, ensure};
-use crate::common::program::Program;
 
 fn push(logs: &Program, number: u64, bytes: usize) -> Response<u64> {
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos();

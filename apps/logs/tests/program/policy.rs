@@ -3,12 +3,11 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
+use apps_testing::archived::Archived;
+use apps_testing::data_dir::ensure;
+use apps_testing::program::Program;
 use littleraft_test_support::eventually;
 use serde_json::json;
-
-use crate::common::archived::Archived;
-use crate::common::data_dir::ensure;
-use crate::common::program::Program;
 
 const LOGS: &str = env!("CARGO_BIN_EXE_little-raft-logs");
 const QUERY: &str = "GET /loki/api/v1/query_range?query=%7B%7D&start=0";

@@ -3,10 +3,9 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use apps_testing::data_dir::ensure;
+use apps_testing::program::Program;
 use littleraft_test_support::eventually;
-
-use crate::common::data_dir::ensure;
-use crate::common::program::Program;
 
 const LOGS: &str = env!("CARGO_BIN_EXE_little-raft-logs");
 

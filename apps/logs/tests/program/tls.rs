@@ -3,9 +3,9 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use crate::common::archived::Archived;
-use crate::common::tls;
 use apps_common::Connector;
+use apps_testing::archived::Archived;
+use apps_testing::tls;
 use littleraft_test_support::eventually;
 
 const LOGS: &str = env!("CARGO_BIN_EXE_little-raft-logs");

@@ -1,7 +1,7 @@
 //! Tests the client port: websites cannot use a browser to send or read lines, and unauthenticated
 //! clients cannot flood the server's own log.
 
-use crate::common::program::Program;
+use apps_testing::program::Program;
 
 #[test]
 fn unknown_origins_and_hosts_are_rejected() {

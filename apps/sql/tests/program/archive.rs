@@ -4,8 +4,8 @@ use std::fs;
 use std::io::{Write, read_to_string};
 use std::net::TcpStream;
 
-use crate::common::archived::Archived;
-use crate::common::program::Program;
+use apps_testing::archived::Archived;
+use apps_testing::program::Program;
 use littleraft_test_support::eventually;
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! Tests data directories that are lost or corrupted.
 
-use crate::common::data_dir::{self, ensure};
-use crate::common::program::Program;
+use apps_testing::data_dir::{self, ensure};
+use apps_testing::program::Program;
 use serde_json::{Value, json};
 
 const SQL: &str = env!("CARGO_BIN_EXE_little-raft-sql");

@@ -2,8 +2,8 @@
 
 #![cfg(target_os = "linux")]
 
-use crate::common::full_disk::{App, Cluster, Disk, Keys, Response, ensure};
-use crate::common::program::Program;
+use apps_testing::full_disk::{App, Cluster, Disk, Keys, Response, ensure};
+use apps_testing::program::Program;
 use littleraft_test_support::eventually;
 use serde_json::{Value, json};
 

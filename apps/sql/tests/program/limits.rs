@@ -2,11 +2,10 @@
 
 use std::thread;
 
+use apps_testing::data_dir::ensure;
+use apps_testing::program::Program;
 use littleraft_test_support::eventually;
 use serde_json::{Value, json};
-
-use crate::common::data_dir::ensure;
-use crate::common::program::Program;
 
 const SQL: &str = env!("CARGO_BIN_EXE_little-raft-sql");
 const OUT_OF_MEMORY: &str = "SQLITE_NOMEM";

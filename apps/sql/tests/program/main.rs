@@ -1,8 +1,5 @@
 //! End-to-end tests of the `sql` binary. They share one test binary, so that they run concurrently.
 
-#[path = "../../../common/tests/common/mod.rs"]
-mod common;
-
 mod archive;
 mod data_dir;
 mod full_disk;

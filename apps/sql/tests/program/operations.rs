@@ -6,13 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, thread};
 
 use apps_common::Connector;
+use apps_testing::archived::Archived;
+use apps_testing::data_dir::ensure;
+use apps_testing::program::Program;
+use apps_testing::tls::{self, PEER, SERVER, connector, exchange};
 use littleraft_test_support::{eventually, free_address};
 use serde_json::json;
-
-use crate::common::archived::Archived;
-use crate::common::data_dir::ensure;
-use crate::common::program::Program;
-use crate::common::tls::{self, PEER, SERVER, connector, exchange};
 
 const SQL: &str = env!("CARGO_BIN_EXE_little-raft-sql");
 const BODY: &str =

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::Shutdown;
 
-use crate::common::program::Program;
+use apps_testing::program::Program;
 
 const SQL: &str = env!("CARGO_BIN_EXE_little-raft-sql");
 

@@ -8,8 +8,10 @@ use std::process::{Child, Command, Stdio};
 use littleraft_test_support::{eventually, free_address};
 use tempfile::TempDir;
 
+/// A running replica. Dropping it ends the process without a graceful shutdown.
 pub struct Program {
     process: Child,
+    /// The address of the client port.
     pub address: SocketAddr,
     directory: TempDir,
 }

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use littleraft_test_support::{eventually, free_address};
 
-use super::archived::Archived;
-use super::program::Program;
+use crate::archived::Archived;
+use crate::program::Program;
 
 /// Deletes the log of one running replica and the whole data directory of another replica. Both
 /// replicas must be repaired without a process restart, and must then serve all data. `write`

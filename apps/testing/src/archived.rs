@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use littleraft_test_support::{eventually, free_address};
 use tempfile::TempDir;
 
-use super::program::Program;
+use crate::program::Program;
 
 const ADMIN_TOKEN_FILE: &str = "admin-token";
 
@@ -24,6 +24,7 @@ pub struct Archived {
     pub endpoint: SocketAddr,
     /// The token file that replicas and commands receive through the environment.
     pub admin_token_file: Option<&'static str>,
+    /// The value of `--archive-max-lag` for the replicas that start from now on.
     pub max_lag: &'static str,
 }
 
@@ -181,6 +182,7 @@ impl Archived {
         Program::serve(command.args(self.member(1))).await_log("has started");
     }
 
+    /// Restores one replica from the archive, and returns the command's output.
     pub fn restore_one(&self, id: u64, flags: &[&str]) -> Result<String, String> {
         self.run_for(id, &[&["restore", "archive"], flags].concat())
     }

@@ -1,7 +1,4 @@
-//! Test helpers that all apps share.
-
-// Not every app uses every helper.
-#![allow(dead_code)]
+//! Fixtures and scenarios for the end-to-end tests of the apps.
 
 pub mod archived;
 pub mod data_dir;

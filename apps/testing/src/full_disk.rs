@@ -16,18 +16,21 @@ use std::time::Duration;
 use littleraft_test_support::{eventually, free_address, skipped};
 use tempfile::{NamedTempFile, TempDir};
 
-use super::program::Program;
+use crate::program::Program;
 
 const SMALL_BYTES: usize = 100;
 const LARGE_BYTES: usize = 60_000;
 
+/// The keys of a set of records.
 pub type Keys = BTreeSet<u64>;
 /// The result of a request. An error contains the response.
 pub type Response<T> = Result<T, String>;
 
 /// The app-specific parts of the scenario.
 pub struct App {
+    /// The path of the app's binary.
     pub binary: &'static str,
+    /// Additional flags for `serve`.
     pub flags: &'static [&'static str],
     /// Whether the app's state machine writes to the disk.
     pub is_durable: bool,
@@ -41,13 +44,16 @@ pub struct App {
     pub delete: Option<fn(&Program, u64) -> Response<()>>,
 }
 
+/// Three replicas with one small disk each, and the writes that they have acknowledged.
 pub struct Cluster {
     app: App,
     members: String,
     /// The admin addresses.
     endpoints: [String; 3],
     token_file: NamedTempFile,
+    /// The processes, ordered by ID.
     pub replicas: Vec<Program>,
+    /// The disk of each replica.
     pub disks: Vec<Disk>,
     next_number: AtomicU64,
     acknowledged: Mutex<Keys>,
@@ -259,6 +265,7 @@ impl Disk {
         Some(Self(dir))
     }
 
+    /// Returns the data directory of the replica on this disk.
     pub fn data_dir(&self) -> PathBuf {
         self.0.path().join("data")
     }
@@ -299,6 +306,7 @@ impl Drop for SetOnDrop<'_> {
     }
 }
 
+/// Converts a condition to a result for [`eventually`].
 pub fn ensure(condition: bool, error: &str) -> Response<()> {
     condition.then_some(()).ok_or_else(|| error.to_owned())
 }
