@@ -5,8 +5,7 @@ use std::path::Path;
 
 use littleraft_test_support::{eventually, free_address};
 
-use crate::archived::Archived;
-use crate::program::Program;
+use crate::{Cluster, Process, ensure};
 
 /// Deletes the log of one running replica and the whole data directory of another replica. Both
 /// replicas must be repaired without a process restart, and must then serve all data. `write`
@@ -14,10 +13,10 @@ use crate::program::Program;
 /// replica's local state.
 pub fn check_running_replicas_are_repaired(
     binary: &'static str,
-    write: impl Fn(&Program, usize) -> Result<(), String>,
-    count: impl Fn(&Program) -> Result<usize, String>,
+    write: impl Fn(&Process, usize) -> Result<(), String>,
+    count: impl Fn(&Process) -> Result<usize, String>,
 ) {
-    let cluster = Archived::new(binary, 3).with_elections();
+    let cluster = Cluster::new(binary, 3).with_elections();
     let replicas = cluster.start(&[]);
     let write_and_check = |replica, item| {
         eventually(|| write(replica, item));
@@ -31,32 +30,32 @@ pub fn check_running_replicas_are_repaired(
 
     let corruptions: [fn(&Path); 2] = [remove_log, |dir| {
         // Retry, because the replica may be creating a file in the directory.
-        eventually(|| fs::remove_dir_all(dir).map_err(|error| error.to_string()));
+        eventually(|| fs::remove_dir_all(dir));
     }];
     for (index, corruption) in corruptions.into_iter().enumerate() {
         let id = index + 1;
         let replica = &replicas[index];
         let member_file = cluster.path(&format!("{id}.member"));
-        eventually(|| ensure(member_file.exists(), "no member file".into()));
+        eventually(|| ensure(member_file.exists(), "no member file"));
         corruption(&cluster.path(&id.to_string()));
         eventually(|| ensure(replica.log().contains("is repaired"), replica.log()));
         write_and_check(replica, index + 2);
         assert_eq!(replica.log().matches("has started").count(), 1);
     }
     // The archive still receives new writes.
-    cluster.moment();
+    cluster.restore_point();
 }
 
 /// Starts a replica with a corrupt log and a corrupt `state_file` before its peers. Its
 /// `health` endpoint must report the wait, and must succeed once the peers are up.
 pub fn check_repair_waits_for_peers(binary: &'static str, state_file: &str, health: &str) {
-    let cluster = Archived::new(binary, 3).with_elections();
+    let cluster = Cluster::new(binary, 3).with_elections();
     let replicas = cluster.start(&[]);
     for (id, replica) in (1..).zip(&replicas) {
         let has_member_file = || cluster.path(&format!("{id}.member")).exists();
         eventually(|| {
             ensure(
-                has_member_file() && replica.call(health, "").0 == 200,
+                has_member_file() && replica.request(health, "").0 == 200,
                 replica.log(),
             )
         });
@@ -71,19 +70,19 @@ pub fn check_repair_waits_for_peers(binary: &'static str, state_file: &str, heal
 
     let first = cluster.serve_one(1, &[]);
     eventually(|| {
-        let (status, reason) = first.call(health, "");
+        let (status, reason) = first.request(health, "");
         assert_eq!(status, 503, "{reason}");
         ensure(reason.contains("waiting for peers"), reason)
     });
     eventually(|| ensure(first.log().contains("waiting for peers"), first.log()));
     let is_repairing = |value| {
-        let (_, metrics) = first.call("GET /metrics", "");
+        let (_, metrics) = first.request("GET /metrics", "");
         let line = format!("\nlittle_raft_is_repairing {value}\n");
         ensure(metrics.contains(&line), metrics)
     };
     is_repairing(1).unwrap();
     let _peers = [2, 3].map(|id| cluster.serve_one(id, &[]));
-    eventually(|| ensure(first.call(health, "").0 == 200, first.log()));
+    eventually(|| ensure(first.request(health, "").0 == 200, first.log()));
     eventually(|| is_repairing(0));
     assert!(!first.log().contains("panicked"), "{}", first.log());
 }
@@ -91,11 +90,11 @@ pub fn check_repair_waits_for_peers(binary: &'static str, state_file: &str, heal
 /// Recovers a cluster from one replica, which must keep its data and pass it on to a new replica.
 pub fn check_quorum_loss_is_recovered(
     binary: &'static str,
-    write: impl Fn(&Program, usize) -> Result<(), String>,
-    count: impl Fn(&Program) -> Result<usize, String>,
+    write: impl Fn(&Process, usize) -> Result<(), String>,
+    count: impl Fn(&Process) -> Result<usize, String>,
 ) {
-    let cluster = Archived::new(binary, 2);
-    let await_items = |replica: &Program, expected| {
+    let cluster = Cluster::new(binary, 2);
+    let await_items = |replica: &Process, expected| {
         eventually(|| count(replica).and_then(|n| ensure(n == expected, format!("{n} items"))));
     };
     let replicas = cluster.start(&[]);
@@ -131,10 +130,10 @@ pub fn check_quorum_loss_is_recovered(
 /// Takes a backup, loses all disks, restores one replica, and lets a new replica join it.
 pub fn check_backup_is_restored(
     binary: &'static str,
-    write: impl Fn(&Program, usize) -> Result<(), String>,
-    count: impl Fn(&Program) -> Result<usize, String>,
+    write: impl Fn(&Process, usize) -> Result<(), String>,
+    count: impl Fn(&Process) -> Result<usize, String>,
 ) {
-    let cluster = Archived::new(binary, 1);
+    let cluster = Cluster::new(binary, 1);
     let original = cluster.serve_one(1, &[]);
     eventually(|| write(&original, 1));
     cluster.run(&["backup", "backup"]).unwrap();
@@ -164,9 +163,4 @@ fn remove_log(dir: &Path) {
             fs::remove_file(path).unwrap();
         }
     }
-}
-
-/// Converts a condition to a result for [`eventually`].
-pub fn ensure(condition: bool, error: String) -> Result<(), String> {
-    condition.then_some(()).ok_or(error)
 }

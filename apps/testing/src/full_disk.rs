@@ -7,16 +7,16 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::Mutex;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread;
 use std::time::Duration;
 
-use littleraft_test_support::{eventually, free_address, skipped};
-use tempfile::{NamedTempFile, TempDir};
+use littleraft_test_support::{eventually, skipped};
+use parking_lot::Mutex;
+use tempfile::TempDir;
 
-use crate::program::Program;
+use crate::{Cluster, Process, ensure};
 
 const SMALL_BYTES: usize = 100;
 const LARGE_BYTES: usize = 60_000;
@@ -37,55 +37,47 @@ pub struct App {
     /// A substring of the response to a write that is rejected for lack of space.
     pub rejection: &'static str,
     /// Writes a record with the given unique number and size, and returns its key.
-    pub write: fn(&Program, u64, usize) -> Response<u64>,
+    pub write: fn(&Process, u64, usize) -> Response<u64>,
     /// Returns a set that contains all of the given keys that exist.
-    pub read: fn(&Program, &Keys) -> Response<Keys>,
+    pub read: fn(&Process, &Keys) -> Response<Keys>,
     /// Deletes a key, or `None` if the app does not support deletion.
-    pub delete: Option<fn(&Program, u64) -> Response<()>>,
+    pub delete: Option<fn(&Process, u64) -> Response<()>>,
 }
 
 /// Three replicas with one small disk each, and the writes that they have acknowledged.
-pub struct Cluster {
+pub struct Scenario {
     app: App,
-    members: String,
-    /// The admin addresses.
-    endpoints: [String; 3],
-    token_file: NamedTempFile,
+    cluster: Cluster,
     /// The processes, ordered by ID.
-    pub replicas: Vec<Program>,
+    pub replicas: Vec<Process>,
     /// The disk of each replica.
     pub disks: Vec<Disk>,
     next_number: AtomicU64,
     acknowledged: Mutex<Keys>,
 }
 
-impl Cluster {
+impl Scenario {
     /// Starts three replicas. Returns `None` if the test is skipped.
     pub fn start(app: App) -> Option<Self> {
-        let members = [1, 2, 3].map(|id| format!("{id}={}", free_address()));
-        let token_file = NamedTempFile::new().unwrap();
-        fs::write(&token_file, "admin-secret").unwrap();
-        let mut cluster = Self {
+        let mut scenario = Self {
+            cluster: Cluster::new(app.binary, 3),
             app,
-            endpoints: [(); 3].map(|()| free_address().to_string()),
-            token_file,
-            members: format!("--members={}", members.join(",")),
             replicas: Vec::new(),
             disks: (0..3).map(|_| Disk::mount()).collect::<Option<_>>()?,
             next_number: AtomicU64::new(1),
             acknowledged: Mutex::default(),
         };
-        cluster.replicas = Vec::from_iter((0..3).map(|at| cluster.serve(at, cluster.app.flags)));
-        Some(cluster)
+        scenario.replicas = Vec::from_iter((0..3).map(|index| scenario.serve(index)));
+        Some(scenario)
     }
 
     /// Runs the scenario. Panics if a request is sent to a process that has exited.
-    pub fn survive_full_disks(&mut self) {
+    pub fn run(&mut self) {
         self.exhaust_one_reserve();
         for count in 1..=3 {
             self.fill_under_load(count);
             self.delete_one(count - 1);
-            self.restart(count - 1, self.app.flags);
+            self.restart(count - 1);
             self.verify();
             self.free_and_resume();
         }
@@ -117,23 +109,23 @@ impl Cluster {
         };
         write_round();
         if self.app.is_durable {
-            self.await_log(0, "applying is paused");
+            self.replicas[0].await_log("applying is paused");
         }
         write_round();
-        self.restart(0, self.app.flags);
+        self.restart(0);
         self.free_and_resume();
     }
 
     /// Fills the first `count` disks while one client per replica keeps writing.
     fn fill_under_load(&self, count: usize) {
-        let is_over = &AtomicBool::new(false);
+        let is_done = &AtomicBool::new(false);
         thread::scope(|scope| {
-            let _stop_clients = SetOnDrop(is_over);
-            for at in 0..3 {
+            let _stop_clients = SetOnDrop(is_done);
+            for index in 0..3 {
                 scope.spawn(move || {
-                    while !is_over.load(SeqCst) {
+                    while !is_done.load(SeqCst) {
                         // Only acknowledged writes matter, and `write` records them.
-                        drop(self.write(at, SMALL_BYTES));
+                        drop(self.write(index, SMALL_BYTES));
                         thread::sleep(Duration::from_millis(20));
                     }
                 });
@@ -141,112 +133,88 @@ impl Cluster {
             self.await_writes(10);
             self.disks[..count].iter().for_each(Disk::fill);
             if count == 1 {
-                self.await_log(0, "disk is full");
+                self.replicas[0].await_log("disk is full");
                 self.await_writes(30);
             } else {
-                (0..3).for_each(|at| self.await_rejection(at));
+                (0..3).for_each(|index| self.await_rejection(index));
             }
         });
     }
 
-    fn await_log(&self, at: usize, text: &str) {
-        eventually(|| {
-            ensure(
-                self.replicas[at].log().contains(text),
-                &format!("no `{text}`"),
-            )
-        });
-    }
-
     fn await_writes(&self, count: usize) {
-        let total = || self.acknowledged.lock().unwrap().len();
-        let goal = total() + count;
-        eventually(|| ensure(total() >= goal, "writes do not succeed"));
+        let total = || self.acknowledged.lock().len();
+        let target = total() + count;
+        eventually(|| ensure(total() >= target, "writes do not succeed"));
     }
 
-    fn await_rejection(&self, at: usize) {
-        eventually(|| match self.write(at, SMALL_BYTES) {
+    fn await_rejection(&self, index: usize) {
+        eventually(|| match self.write(index, SMALL_BYTES) {
             Err(response) if response.contains(self.app.rejection) => Ok(()),
             other => Err(format!("the write is not rejected: {other:?}")),
         });
     }
 
-    fn delete_one(&self, at: usize) {
+    fn delete_one(&self, index: usize) {
         let Some(delete) = self.app.delete else {
             return;
         };
-        let key = self.acknowledged.lock().unwrap().pop_last().unwrap();
-        eventually(|| delete(&self.replicas[at], key));
+        let key = self.acknowledged.lock().pop_last().unwrap();
+        eventually(|| delete(&self.replicas[index], key));
         eventually(|| {
-            let found = (self.app.read)(&self.replicas[at], &[key].into())?;
+            let found = (self.app.read)(&self.replicas[index], &[key].into())?;
             ensure(!found.contains(&key), "the key still exists")
         });
     }
 
     fn free_and_resume(&self) {
         self.disks.iter().for_each(Disk::free);
-        for at in 0..3 {
-            let disk = &self.disks[at];
+        for index in 0..3 {
+            let disk = &self.disks[index];
             eventually(|| ensure(disk.reserved_bytes() == 16 << 20, "no complete reserve"));
-            eventually(|| self.write(at, SMALL_BYTES));
+            eventually(|| self.write(index, SMALL_BYTES));
         }
         self.verify();
     }
 
     /// Checks that each replica returns all acknowledged writes.
     fn verify(&self) {
-        let expected = self.acknowledged.lock().unwrap().clone();
+        let expected = self.acknowledged.lock().clone();
         for replica in &self.replicas {
             eventually(|| {
                 let found = (self.app.read)(replica, &expected)?;
                 let lost = Vec::from_iter(expected.difference(&found));
-                ensure(lost.is_empty(), &format!("lost writes: {lost:?}"))
+                ensure(lost.is_empty(), format!("lost writes: {lost:?}"))
             });
         }
     }
 
-    fn write(&self, at: usize, bytes: usize) -> Response<()> {
+    fn write(&self, index: usize, bytes: usize) -> Response<()> {
         let number = self.next_number.fetch_add(1, SeqCst);
-        let key = (self.app.write)(&self.replicas[at], number, bytes)?;
-        let is_new = self.acknowledged.lock().unwrap().insert(key);
+        let key = (self.app.write)(&self.replicas[index], number, bytes)?;
+        let is_new = self.acknowledged.lock().insert(key);
         assert!(is_new, "key {key} was assigned twice");
         Ok(())
     }
 
     /// Repeats an idempotent administrative subcommand until it succeeds.
-    pub fn administer(&self, words: &[&str]) {
-        let mut command = Command::new(self.app.binary);
-        command
-            .args(words)
-            .args(["--endpoints", &self.endpoints[2]]);
-        command
-            .arg("--admin-token-file")
-            .arg(self.token_file.path());
-        eventually(|| {
-            let output = command.output().unwrap();
-            ensure(output.status.success(), &format!("{output:?}"))
-        });
+    pub fn administer(&self, args: &[&str]) {
+        eventually(|| self.cluster.run(args));
     }
 
     /// Terminates a process without a graceful shutdown, and restarts it.
-    pub fn restart(&mut self, at: usize, flags: &[&str]) {
-        let log = self.replicas.remove(at).log();
+    fn restart(&mut self, index: usize) {
+        let log = self.replicas.remove(index).log();
         for word in ["has stopped", "panicked", "damaged", "corrupt"] {
             assert!(!log.contains(word), "{log}");
         }
-        self.replicas.insert(at, self.serve(at, flags));
-        self.await_log(at, "has started");
+        self.replicas.insert(index, self.serve(index));
+        self.replicas[index].await_log("has started");
     }
 
-    fn serve(&self, at: usize, flags: &[&str]) -> Program {
-        let mut command = Command::new(self.app.binary);
-        command.args(["serve", &self.members, &format!("--id={}", at + 1)]);
-        command.arg("--data-dir").arg(self.disks[at].data_dir());
-        command.args(["--listen-admin", &self.endpoints[at]]);
-        command
-            .arg("--admin-token-file")
-            .arg(self.token_file.path());
-        Program::serve(command.args(flags))
+    fn serve(&self, index: usize) -> Process {
+        let data_dir = self.disks[index].data_dir();
+        self.cluster
+            .serve_without_archive(index as u64 + 1, &data_dir, self.app.flags)
     }
 }
 
@@ -304,9 +272,4 @@ impl Drop for SetOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, SeqCst);
     }
-}
-
-/// Converts a condition to a result for [`eventually`].
-pub fn ensure(condition: bool, error: &str) -> Response<()> {
-    condition.then_some(()).ok_or_else(|| error.to_owned())
 }

@@ -19,17 +19,21 @@ pub const SERVER: [&str; 2] = ["--cert-file=server.pem", "--key-file=server.key"
 /// Writes a new self-signed certificate to `NAME.pem` and `NAME.key` for each name.
 pub fn generate(dir: &Path, names: &[&str]) {
     for name in names {
-        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        let generated = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let path = dir.join(name);
-        fs::write(path.with_extension("pem"), made.cert.pem()).unwrap();
-        fs::write(path.with_extension("key"), made.signing_key.serialize_pem()).unwrap();
+        fs::write(path.with_extension("pem"), generated.cert.pem()).unwrap();
+        fs::write(
+            path.with_extension("key"),
+            generated.signing_key.serialize_pem(),
+        )
+        .unwrap();
     }
 }
 
-/// Returns a client that trusts the certificate named `trusted`, and presents the one named `own`.
-pub fn connector(dir: &Path, trusted: &str, own: Option<&str>) -> Connector {
+/// Returns a client that trusts the certificate named `trusted`, and presents the one named `identity`.
+pub fn connector(dir: &Path, trusted: &str, identity: Option<&str>) -> Connector {
     let path = |name, extension| dir.join(format!("{name}.{extension}"));
-    let identity = own.map(|own| (path(own, "pem"), path(own, "key")));
+    let identity = identity.map(|name| (path(name, "pem"), path(name, "key")));
     Connector::new(Some(path(trusted, "pem")), identity)
 }
 
@@ -42,7 +46,7 @@ pub async fn exchange(
     expected: &str,
 ) -> Result<(), String> {
     let mut response = Vec::new();
-    let exchanged = async {
+    let exchange = async {
         let mut stream = connector.connect(&address.to_string()).await?;
         stream.write_all(request.as_bytes()).await?;
         stream.flush().await?;
@@ -51,6 +55,6 @@ pub async fn exchange(
         }
         Ok::<_, apps_common::TlsError>(())
     };
-    let result = exchanged.await;
+    let result = exchange.await;
     result.map_err(|error| format!("{error}: {}", String::from_utf8_lossy(&response)))
 }

@@ -4,14 +4,12 @@ use std::io::{BufRead, BufReader, Write, read_to_string};
 use std::sync::mpsc;
 use std::{fs, thread};
 
-use apps_testing::archived::Archived;
-use apps_testing::data_dir::ensure;
-use apps_testing::program::Program;
+use apps_testing::{Cluster, Process, ensure};
 use littleraft_test_support::{eventually, free_address};
 
-const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");
+use crate::JOBS;
 
-fn send_request(jobs: &Program, request: &str) -> String {
+fn send_request(jobs: &Process, request: &str) -> String {
     eventually(|| {
         let answer = jobs.exchange(&format!("{request}\r\nquit\r\n"));
         if answer.contains("INTERNAL_ERROR") {
@@ -24,10 +22,10 @@ fn send_request(jobs: &Program, request: &str) -> String {
 
 #[test]
 fn restore_requires_a_choice_after_a_restart_with_an_empty_disk() {
-    let cluster = Archived::new(JOBS, 1);
+    let cluster = Cluster::new(JOBS, 1);
     let jobs = cluster.start(&[]);
     send_request(&jobs[0], "put 0 0 60 3\r\nold");
-    cluster.moment();
+    cluster.restore_point();
     drop(jobs);
     fs::remove_dir_all(cluster.path("1")).unwrap();
     cluster.bootstrap_without_archive();
@@ -46,11 +44,11 @@ fn restore_requires_a_choice_after_a_restart_with_an_empty_disk() {
 
 #[test]
 fn restored_cluster_admits_only_replicas_with_its_token() {
-    let cluster = Archived::new(JOBS, 1);
+    let cluster = Cluster::new(JOBS, 1);
     let token = ["--cluster-token=production"];
     let jobs = cluster.start(&token);
     send_request(&jobs[0], "put 0 0 60 3\r\nold");
-    cluster.moment();
+    cluster.restore_point();
     drop(jobs);
     cluster.wipe(1);
     cluster.restore_one(1, &token).unwrap();
@@ -64,15 +62,15 @@ fn restored_cluster_admits_only_replicas_with_its_token() {
 
 #[test]
 fn restore_recovers_a_deleted_job_on_three_replicas() {
-    let cluster = Archived::new(JOBS, 3);
+    let cluster = Cluster::new(JOBS, 3);
     let jobs = cluster.start(&[]);
     assert_eq!(
         send_request(&jobs[0], "put 0 0 60 3\r\nold"),
         "INSERTED 1\r\n"
     );
-    let before = cluster.moment();
+    let before = cluster.restore_point();
     assert_eq!(send_request(&jobs[1], "delete 1"), "DELETED\r\n");
-    cluster.moment();
+    cluster.restore_point();
     drop(jobs);
 
     cluster.restore(&before);
@@ -85,7 +83,7 @@ fn restore_recovers_a_deleted_job_on_three_replicas() {
         "INSERTED 2\r\n"
     );
     assert!(send_request(&jobs[0], "stats").contains("archive-is-writer: "));
-    let later = cluster.moment();
+    let later = cluster.restore_point();
     drop(jobs);
 
     cluster.restore(&later);
@@ -99,7 +97,7 @@ fn restore_recovers_a_deleted_job_on_three_replicas() {
 fn sigterm_archives_the_last_writes() {
     // Retry, because on a slow disk the archiver may exceed its two-second shutdown timeout.
     eventually(|| {
-        let mut cluster = Archived::new(JOBS, 1);
+        let mut cluster = Cluster::new(JOBS, 1);
         cluster.max_lag = "1h";
         let mut jobs = cluster.serve(&[]).remove(0);
         send_request(&jobs, "put 0 0 60 4\r\nlast");
@@ -113,7 +111,7 @@ fn sigterm_archives_the_last_writes() {
 
 #[test]
 fn every_write_acknowledged_during_shutdown_is_archived() {
-    let cluster = Archived::new(JOBS, 1);
+    let cluster = Cluster::new(JOBS, 1);
     let mut jobs = cluster.start(&[]).remove(0);
     let stream = jobs.connect();
     let (acknowledge, acknowledged) = mpsc::channel();
@@ -146,7 +144,7 @@ fn former_leader_archives_the_writes_of_its_drain() {
 
 /// Returns an error if a timeout of the shutdown expires, which a busy host can cause.
 fn write_during_the_drain_of_a_leader() -> Result<(), String> {
-    let mut cluster = Archived::new(JOBS, 3);
+    let mut cluster = Cluster::new(JOBS, 3);
     let mut leader = cluster.serve_one(1, &[]);
     // The successor does not archive the write in time.
     cluster.max_lag = "1h";
@@ -177,7 +175,7 @@ fn write_during_the_drain_of_a_leader() -> Result<(), String> {
     assert!(response.unwrap().contains("INSERTED 1"));
 
     drop(followers);
-    let restored = Archived::new(JOBS, 1);
+    let restored = Cluster::new(JOBS, 1);
     fs::rename(cluster.path("archive"), restored.path("archive")).unwrap();
     restored.restore_one(1, &["--read-only"]).unwrap();
     let found = send_request(&restored.serve(&[])[0], "peek 1");
@@ -187,7 +185,7 @@ fn write_during_the_drain_of_a_leader() -> Result<(), String> {
 
 #[test]
 fn wiped_majority_names_the_running_survivor() {
-    let cluster = Archived::new(JOBS, 3).with_elections();
+    let cluster = Cluster::new(JOBS, 3).with_elections();
     // The pings of a restored cluster do not match the settings of the empty replicas.
     let mut jobs = cluster.lose_all_disks(cluster.start(&[]));
     jobs[2].await_log("has started");
@@ -200,7 +198,7 @@ fn wiped_majority_names_the_running_survivor() {
 
 #[test]
 fn failed_restore_leaves_no_usable_data_directory() {
-    let cluster = Archived::new(JOBS, 1);
+    let cluster = Cluster::new(JOBS, 1);
     drop(cluster.start(&[]));
     let complaint = |flags: &[&str]| {
         cluster
@@ -228,7 +226,7 @@ fn failed_restore_leaves_no_usable_data_directory() {
 
 #[test]
 fn wiped_cluster_needs_a_restore_but_a_wiped_replica_rejoins() {
-    let cluster = Archived::new(JOBS, 3).with_elections();
+    let cluster = Cluster::new(JOBS, 3).with_elections();
     let mut jobs = cluster.start(&[]);
     for id in 1..=2 {
         assert_eq!(
@@ -248,7 +246,7 @@ fn wiped_cluster_needs_a_restore_but_a_wiped_replica_rejoins() {
 
 #[test]
 fn verify_fails_if_an_object_is_corrupt() {
-    let cluster = Archived::new(JOBS, 1);
+    let cluster = Cluster::new(JOBS, 1);
     drop(cluster.start(&[]));
     fs::write(cluster.path("archive/histories/000001"), "garbage").unwrap();
     let error = cluster.run(&["archive", "verify"]).unwrap_err();

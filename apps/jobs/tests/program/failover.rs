@@ -4,12 +4,11 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use apps_testing::archived::Archived;
-use apps_testing::data_dir::ensure;
-use apps_testing::program::Program;
+use apps_testing::{Cluster, Process, ensure};
 use littleraft_test_support::eventually;
 
-const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");
+use crate::JOBS;
+
 const PUT: &str = "put 0 0 86400 1\r\nx";
 
 /// A connection that stays open between requests.
@@ -17,14 +16,14 @@ struct Worker(BufReader<TcpStream>);
 
 impl Worker {
     /// Puts job 1 and reserves it.
-    fn with_job(replica: &Program) -> Self {
+    fn with_job(replica: &Process) -> Self {
         await_response(replica, "stats", "OK");
         await_response(replica, PUT, "INSERTED 1");
         Self::reserve(replica)
     }
 
     /// Reserves job 1. Reconnects if the request fails during an election, as real workers do.
-    fn reserve(replica: &Program) -> Self {
+    fn reserve(replica: &Process) -> Self {
         eventually(|| {
             let stream = replica.connect();
             let timeout = Some(Duration::from_secs(60));
@@ -41,7 +40,7 @@ impl Worker {
     }
 
     /// Reserves job 1, and then waits for another job.
-    fn waiting(replica: &Program) -> Self {
+    fn waiting(replica: &Process) -> Self {
         let mut worker = Self::with_job(replica);
         worker.send("reserve");
         eventually(|| {
@@ -69,7 +68,7 @@ impl Worker {
     }
 }
 
-fn await_response(replica: &Program, request: &str, expected: &str) -> String {
+fn await_response(replica: &Process, request: &str, expected: &str) -> String {
     eventually(|| {
         let response = replica.exchange(&format!("{request}\r\nquit\r\n"));
         if response.contains(expected) {
@@ -81,7 +80,7 @@ fn await_response(replica: &Program, request: &str, expected: &str) -> String {
 }
 
 /// Waits until job 1 is released, and returns the number of its reservations.
-fn reserves_after_release(replica: &Program) -> u32 {
+fn reserves_after_release(replica: &Process) -> u32 {
     let stats = await_response(replica, "stats-job 1", "state: ready");
     let count = stats
         .lines()
@@ -91,9 +90,9 @@ fn reserves_after_release(replica: &Program) -> u32 {
 
 #[test]
 fn only_an_isolated_replica_disconnects_waiting_workers() {
-    let healthy = Program::start(JOBS, &[]);
+    let healthy = Process::start(JOBS, &[]);
     let mut unaffected = Worker::waiting(&healthy);
-    let cluster = Archived::new(JOBS, 2).with_elections();
+    let cluster = Cluster::new(JOBS, 2).with_elections();
     let mut replicas = cluster.serve(&[]);
     let mut worker = Worker::waiting(&replicas[0]);
 
@@ -109,7 +108,7 @@ fn only_an_isolated_replica_disconnects_waiting_workers() {
 
 #[test]
 fn failed_request_closes_the_connection() {
-    let cluster = Archived::new(JOBS, 2).with_elections();
+    let cluster = Cluster::new(JOBS, 2).with_elections();
     let mut replicas = cluster.serve(&[]);
     let mut worker = Worker::with_job(&replicas[0]);
     replicas.pop();
@@ -120,7 +119,7 @@ fn failed_request_closes_the_connection() {
 
 #[test]
 fn job_of_a_crashed_replica_is_released_without_counting_a_try() {
-    let cluster = Archived::new(JOBS, 3);
+    let cluster = Cluster::new(JOBS, 3);
     let mut replicas = cluster.serve(&[]);
     let _worker = Worker::with_job(&replicas[2]);
     replicas.pop();
@@ -134,7 +133,7 @@ fn job_of_a_crashed_replica_is_released_without_counting_a_try() {
 
 #[test]
 fn shutdown_does_not_count_a_try() {
-    let cluster = Archived::new(JOBS, 1);
+    let cluster = Cluster::new(JOBS, 1);
     let mut replica = cluster.serve_one(1, &[]);
     let _worker = Worker::with_job(&replica);
     replica.terminate();
@@ -144,7 +143,7 @@ fn shutdown_does_not_count_a_try() {
 /// Otherwise, a job that crashes its workers would be retried forever.
 #[test]
 fn worker_failure_counts_a_try() {
-    let replica = Program::start(JOBS, &[]);
+    let replica = Process::start(JOBS, &[]);
     drop(Worker::with_job(&replica));
     assert_eq!(reserves_after_release(&replica), 1);
 }

@@ -2,19 +2,22 @@
 
 #![cfg(target_os = "linux")]
 
-use apps_testing::full_disk::{App, Cluster, Keys, Response, ensure};
-use apps_testing::program::Program;
+use std::process::Command;
 
-const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");
+use apps_testing::full_disk::{App, Keys, Response, Scenario};
+use apps_testing::{Process, ensure};
+use littleraft_test_support::{eventually, free_address};
 
-fn put(jobs: &Program, _: u64, bytes: usize) -> Response<u64> {
+use crate::JOBS;
+
+fn put(jobs: &Process, _: u64, bytes: usize) -> Response<u64> {
     let body = "x".repeat(bytes);
     let response = jobs.exchange(&format!("put 0 0 60 {bytes}\r\n{body}\r\nquit\r\n"));
     let id = response.trim().strip_prefix("INSERTED ");
     id.and_then(|id| id.parse().ok()).ok_or(response)
 }
 
-fn peek(jobs: &Program, ids: &Keys) -> Response<Keys> {
+fn peek(jobs: &Process, ids: &Keys) -> Response<Keys> {
     let requests = String::from_iter(ids.iter().map(|id| format!("peek {id}\r\n")));
     let response = jobs.exchange(&(requests + "quit\r\n"));
     ensure(!response.contains("INTERNAL_ERROR"), "read failed")?;
@@ -22,11 +25,11 @@ fn peek(jobs: &Program, ids: &Keys) -> Response<Keys> {
     Ok(response.lines().filter_map(id).collect())
 }
 
-fn delete(jobs: &Program, id: u64) -> Response<()> {
+fn delete(jobs: &Process, id: u64) -> Response<()> {
     let response = jobs.exchange(&format!("delete {id}\r\nquit\r\n"));
     // An earlier attempt with an unknown outcome may already have deleted the job.
     let is_gone = matches!(response.trim(), "DELETED" | "NOT_FOUND");
-    ensure(is_gone, &response)
+    ensure(is_gone, response)
 }
 
 #[test]
@@ -40,20 +43,17 @@ fn cluster_survives_full_disks() {
         read: peek,
         delete: Some(delete),
     };
-    if let Some(mut cluster) = Cluster::start(app) {
-        cluster.survive_full_disks();
+    if let Some(mut scenario) = Scenario::start(app) {
+        scenario.run();
     }
 }
 
 #[test]
 fn replica_runs_while_its_log_output_is_full() {
-    use littleraft_test_support::{eventually, free_address};
-    use std::process::Command;
-
     let dir = tempfile::tempdir().unwrap();
     let mut command = Command::new("sh");
     command.args(["-c", r#"exec "$0" "$@" 2>/dev/full"#, JOBS, "serve"]);
     command.arg(format!("--members=1={}", free_address()));
-    let jobs = Program::serve(command.arg("--data-dir").arg(dir.path().join("data")));
+    let jobs = Process::serve(command.arg("--data-dir").arg(dir.path().join("data")));
     eventually(|| put(&jobs, 0, 1));
 }

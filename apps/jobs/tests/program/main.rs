@@ -4,3 +4,6 @@ mod archive;
 mod failover;
 mod full_disk;
 mod operations;
+
+/// The path of the binary.
+const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");

@@ -7,22 +7,22 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use apps_common::Connector;
-use apps_testing::archived::Archived;
 use apps_testing::data_dir::check_backup_is_restored;
-use apps_testing::program::Program;
 use apps_testing::tls::{self, PEER, SERVER, connector, exchange};
+use apps_testing::{Cluster, Process};
 use littleraft_test_support::{eventually, free_address};
 
-const JOBS: &str = env!("CARGO_BIN_EXE_little-raft-jobs");
+use crate::JOBS;
+
 const PUT: &str = "put 0 0 60 1\r\nx\r\nquit\r\n";
 
-fn cluster(size: u64) -> Archived {
-    let cluster = Archived::new(JOBS, size);
+fn cluster(size: u64) -> Cluster {
+    let cluster = Cluster::new(JOBS, size);
     tls::generate(&cluster.path(""), &["peer", "server", "client"]);
     cluster
 }
 
-fn admin(cluster: &Archived, command: &str) -> Result<String, String> {
+fn admin(cluster: &Cluster, command: &str) -> Result<String, String> {
     cluster.run(&Vec::from_iter(command.split(' ').chain(PEER)))
 }
 
@@ -31,7 +31,7 @@ fn containing(text: String, expected: &str) -> Result<(), String> {
 }
 
 /// Waits until the members are the voters with the given single-digit IDs.
-fn await_voters(cluster: &Archived, expected: &str) {
+fn await_voters(cluster: &Cluster, expected: &str) {
     eventually(|| {
         let list = admin(cluster, "member list")?;
         let ids: String = list.lines().skip(1).map(|line| &line[..1]).collect();
@@ -231,7 +231,7 @@ fn client_port_verifies_and_reloads_certificates() {
 
 #[test]
 fn sigterm_completes_requests_and_disconnects_idle_clients() {
-    let mut jobs = Program::start(JOBS, &[]);
+    let mut jobs = Process::start(JOBS, &[]);
     eventually(|| containing(jobs.exchange(PUT), "INSERTED"));
     let connect = |request: &str, response: &str| {
         let mut stream = TcpStream::connect(jobs.address).unwrap();
@@ -268,7 +268,7 @@ fn stats_has_all_fields_of_beanstalkd() {
         current-workers current-waiting total-connections pid version rusage-utime rusage-stime \
         uptime binlog-oldest-index binlog-current-index binlog-records-migrated \
         binlog-records-written binlog-max-size draining id hostname os platform";
-    let jobs = Program::start(JOBS, &[]);
+    let jobs = Process::start(JOBS, &[]);
     let stats = eventually(|| {
         let stats = jobs.exchange("stats\r\nquit\r\n");
         containing(stats.clone(), "OK ").map(|()| stats)
@@ -280,7 +280,7 @@ fn stats_has_all_fields_of_beanstalkd() {
 
 #[test]
 fn sigint_stops_the_replica_cleanly() {
-    let mut jobs = Program::start(JOBS, &[]);
+    let mut jobs = Process::start(JOBS, &[]);
     eventually(|| containing(jobs.exchange(PUT), "INSERTED"));
     jobs.stop_with("INT", |_| {});
 }
@@ -303,8 +303,8 @@ fn incomplete_cluster_logs_the_missing_member_and_stops_on_sigterm() {
 
 #[test]
 fn backup_is_restored() {
-    let write = |jobs: &Program, _| containing(jobs.exchange(PUT), "INSERTED");
-    let count = |jobs: &Program| {
+    let write = |jobs: &Process, _| containing(jobs.exchange(PUT), "INSERTED");
+    let count = |jobs: &Process| {
         let found = jobs.exchange("peek 1\r\npeek 2\r\nquit\r\n");
         Ok(found
             .lines()
@@ -371,7 +371,7 @@ fn jobs_of_a_removed_replica_are_released() {
     });
     let mut worker = TcpStream::connect(replicas[2].address).unwrap();
     worker.write_all(b"reserve-job 1\r\n").unwrap();
-    let stats = |replica: &Program| replica.exchange("stats-job 1\r\nquit\r\n");
+    let stats = |replica: &Process| replica.exchange("stats-job 1\r\nquit\r\n");
     eventually(|| containing(stats(&replicas[0]), "state: reserved"));
     replicas.pop();
     eventually(|| admin(&cluster, "member remove 3"));

@@ -2,23 +2,24 @@
 
 use std::time::SystemTime;
 
-use apps_testing::archived::Archived;
-use apps_testing::program::Program;
+use apps_testing::{Cluster, Process};
 use serde_json::{Value, json};
 
-fn push(logs: &Program, text: &str) {
+use crate::LOGS;
+
+fn push(logs: &Process, text: &str) {
     let now = SystemTime::UNIX_EPOCH
         .elapsed()
         .expect("clock should be after 1970");
     let values = [[&now.as_nanos().to_string(), text]];
     let body = json!({"streams": [{"stream": {"app": "shop"}, "values": values}]});
-    let (status, answer) = logs.call("POST /loki/api/v1/push", &body.to_string());
+    let (status, answer) = logs.request("POST /loki/api/v1/push", &body.to_string());
     assert_eq!(status, 204, "{answer}");
 }
 
-fn lines(logs: &Program) -> Vec<Value> {
+fn lines(logs: &Process) -> Vec<Value> {
     let query = "GET /loki/api/v1/query_range?query=%7B%7D&direction=forward";
-    let (_, text) = logs.call(query, "");
+    let (_, text) = logs.request(query, "");
     let answer: Value = serde_json::from_str(&text).expect(&text);
     let values = answer["data"]["result"][0]["values"].as_array();
     Vec::from_iter(values.expect(&text).iter().map(|value| value[1].clone()))
@@ -26,22 +27,22 @@ fn lines(logs: &Program) -> Vec<Value> {
 
 #[test]
 fn restore_discards_lines_after_the_chosen_time() {
-    let cluster = Archived::new(env!("CARGO_BIN_EXE_little-raft-logs"), 1);
+    let cluster = Cluster::new(LOGS, 1);
     let logs = cluster.start(&[]).remove(0);
     push(&logs, "old");
-    let before = cluster.moment();
+    let before = cluster.restore_point();
     push(&logs, "a password");
-    cluster.moment();
+    cluster.restore_point();
     drop(logs);
 
     cluster.restore(&before);
     let logs = cluster.start(&[]).remove(0);
     push(&logs, "new");
     assert_eq!(lines(&logs), ["old", "new"]);
-    let (_, metrics) = logs.call("GET /metrics", "");
+    let (_, metrics) = logs.request("GET /metrics", "");
     assert!(metrics.contains("\nlittle_raft_archive_is_writer 1\n"));
     assert!(metrics.contains("\nlittle_raft_archive_clock_offset_seconds "));
-    let later = cluster.moment();
+    let later = cluster.restore_point();
     drop(logs);
 
     cluster.restore(&later);
@@ -50,7 +51,7 @@ fn restore_discards_lines_after_the_chosen_time() {
 
 #[test]
 fn wiped_cluster_waits_for_a_restore() {
-    let cluster = Archived::new(env!("CARGO_BIN_EXE_little-raft-logs"), 1);
+    let cluster = Cluster::new(LOGS, 1);
     let logs = cluster.start(&[]);
     push(&logs[0], "old");
     let logs = cluster.lose_all_disks(logs);

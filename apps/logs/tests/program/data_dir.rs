@@ -2,23 +2,22 @@
 
 use std::time::SystemTime;
 
-use apps_testing::data_dir::{self, ensure};
-use apps_testing::program::Program;
+use apps_testing::{Process, data_dir, ensure};
 use serde_json::json;
 
-const LOGS: &str = env!("CARGO_BIN_EXE_little-raft-logs");
+use crate::LOGS;
 
 #[test]
 fn lost_replicas_are_repaired_or_recovered() {
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos();
-    let write = |logs: &Program, item| {
+    let write = |logs: &Process, item| {
         let values = [[now.to_string(), format!("item {item}")]];
         let body = json!({"streams": [{"stream": {"app": "shop"}, "values": values}]});
-        let (status, response) = logs.call("POST /loki/api/v1/push", &body.to_string());
+        let (status, response) = logs.request("POST /loki/api/v1/push", &body.to_string());
         ensure(status == 204, response)
     };
-    let count = |logs: &Program| {
-        let (status, response) = logs.call("GET /loki/api/v1/query_range?query=%7B%7D", "");
+    let count = |logs: &Process| {
+        let (status, response) = logs.request("GET /loki/api/v1/query_range?query=%7B%7D", "");
         let count = response.matches("item ").count();
         ensure(status == 200, response).map(|()| count)
     };

@@ -5,21 +5,23 @@
 use std::fs;
 use std::time::SystemTime;
 
-use apps_testing::full_disk::{App, Cluster, Disk, Keys, Response, ensure};
-use apps_testing::program::Program;
+use apps_testing::full_disk::{App, Disk, Keys, Response, Scenario};
+use apps_testing::{Process, ensure};
 use littleraft_test_support::eventually;
 use serde_json::{Value, json};
 
-fn push(logs: &Program, number: u64, bytes: usize) -> Response<u64> {
+use crate::LOGS;
+
+fn push(logs: &Process, number: u64, bytes: usize) -> Response<u64> {
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos();
     let values = [[now.to_string(), format!("{number} {}", "x".repeat(bytes))]];
     let body = json!({"streams": [{"stream": {"app": "shop"}, "values": values}]});
-    let (status, response) = logs.call("POST /loki/api/v1/push", &body.to_string());
-    ensure(status == 204, &format!("{status} {response}")).map(|()| number)
+    let (status, response) = logs.request("POST /loki/api/v1/push", &body.to_string());
+    ensure(status == 204, format!("{status} {response}")).map(|()| number)
 }
 
-fn query(logs: &Program, _: &Keys) -> Response<Keys> {
-    let (status, text) = logs.call("GET /loki/api/v1/query_range?query=%7B%7D&limit=5000", "");
+fn query(logs: &Process, _: &Keys) -> Response<Keys> {
+    let (status, text) = logs.request("GET /loki/api/v1/query_range?query=%7B%7D&limit=5000", "");
     ensure(status == 200, &text)?;
     let response: Value = serde_json::from_str(&text).unwrap();
     let lines = response["data"]["result"][0]["values"].as_array();
@@ -40,7 +42,7 @@ fn chunk_files(disk: &Disk) -> usize {
 #[test]
 fn cluster_survives_full_disks() {
     let app = App {
-        binary: env!("CARGO_BIN_EXE_little-raft-logs"),
+        binary: LOGS,
         // With this limit, a chunk has 512 KiB.
         flags: &["--retention-mib=8"],
         is_durable: true,
@@ -49,16 +51,16 @@ fn cluster_survives_full_disks() {
         read: query,
         delete: None,
     };
-    let Some(mut cluster) = Cluster::start(app) else {
+    let Some(mut scenario) = Scenario::start(app) else {
         return;
     };
-    cluster.survive_full_disks();
+    scenario.run();
 
     // The retention policy deletes lines even though no new lines are accepted.
-    assert!(cluster.disks.iter().all(|disk| chunk_files(disk) > 1));
-    cluster.disks.iter().for_each(Disk::fill);
-    cluster.administer(&["policy", "--retention-mib=0"]);
-    for disk in &cluster.disks {
+    assert!(scenario.disks.iter().all(|disk| chunk_files(disk) > 1));
+    scenario.disks.iter().for_each(Disk::fill);
+    scenario.administer(&["policy", "--retention-mib=0"]);
+    for disk in &scenario.disks {
         eventually(|| ensure(chunk_files(disk) == 1, "old chunks remain"));
     }
 }

@@ -7,3 +7,6 @@ mod policy;
 mod tail;
 mod tls;
 mod web;
+
+/// The path of the binary.
+const LOGS: &str = env!("CARGO_BIN_EXE_little-raft-logs");

@@ -3,23 +3,22 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
-use apps_testing::archived::Archived;
-use apps_testing::data_dir::ensure;
-use apps_testing::program::Program;
+use apps_testing::{Cluster, Process, ensure};
 use littleraft_test_support::eventually;
 use serde_json::json;
 
-const LOGS: &str = env!("CARGO_BIN_EXE_little-raft-logs");
+use crate::LOGS;
+
 const QUERY: &str = "GET /loki/api/v1/query_range?query=%7B%7D&start=0";
 
-fn push(logs: &Program, age_days: u64) -> (u16, String) {
+fn push(logs: &Process, age_days: u64) -> (u16, String) {
     let time = SystemTime::UNIX_EPOCH.elapsed().unwrap() - Duration::from_secs(age_days * 86_400);
     let values = [[time.as_nanos().to_string(), format!("age {age_days}")]];
     let body = json!({"streams": [{"stream": {"app": "shop"}, "values": values}]});
-    logs.call("POST /loki/api/v1/push", &body.to_string())
+    logs.request("POST /loki/api/v1/push", &body.to_string())
 }
 
-fn push_until_accepted(logs: &Program, age_days: u64) {
+fn push_until_accepted(logs: &Process, age_days: u64) {
     eventually(|| {
         let (status, response) = push(logs, age_days);
         ensure(status == 204, response)
@@ -27,8 +26,8 @@ fn push_until_accepted(logs: &Program, age_days: u64) {
 }
 
 /// Returns the result of a query for all lines.
-fn query(logs: &Program) -> String {
-    eventually(|| match logs.call(QUERY, "") {
+fn query(logs: &Process) -> String {
+    eventually(|| match logs.request(QUERY, "") {
         (200, result) => Ok(result),
         (_, error) => Err(error),
     })
@@ -36,7 +35,7 @@ fn query(logs: &Program) -> String {
 
 #[test]
 fn retention_changes_only_by_command() {
-    let cluster = Archived::new(LOGS, 1);
+    let cluster = Cluster::new(LOGS, 1);
     let mut logs = cluster.serve_one(1, &["--retention-hours=720"]);
     push_until_accepted(&logs, 20);
     logs.terminate();
@@ -55,7 +54,7 @@ fn retention_changes_only_by_command() {
 
 #[test]
 fn replica_without_users_serves_nothing() {
-    let cluster = Archived::new(LOGS, 1);
+    let cluster = Cluster::new(LOGS, 1);
     fs::write(cluster.path("users"), "ann:secret").unwrap();
     let mut logs = cluster.serve_one(1, &["--user-file=users"]);
     eventually(|| {
@@ -66,21 +65,21 @@ fn replica_without_users_serves_nothing() {
 
     let logs = cluster.serve_one(1, &[]);
     eventually(|| {
-        let (status, response) = logs.call(QUERY, "");
+        let (status, response) = logs.request(QUERY, "");
         assert_eq!(status, 503, "{response}");
         ensure(response.contains("--user-file"), response)
     });
     cluster.run(&["policy", "--require-auth=false"]).unwrap();
-    assert_eq!(logs.call(QUERY, "").0, 200);
+    assert_eq!(logs.request(QUERY, "").0, 200);
 }
 
 #[test]
 fn expired_lines_can_be_read_from_a_restored_cluster() {
-    let cluster = Archived::new(LOGS, 1);
+    let cluster = Cluster::new(LOGS, 1);
     // With this size limit, each line becomes a chunk, which can be deleted.
     let logs = cluster.start(&["--retention-hours=720", "--retention-mib=0"]);
     push_until_accepted(&logs[0], 20);
-    let before = cluster.moment();
+    let before = cluster.restore_point();
     cluster.run(&["policy", "--retention-hours=24"]).unwrap();
     assert!(!query(&logs[0]).contains("age 20"));
     drop(logs);
@@ -93,7 +92,7 @@ fn expired_lines_can_be_read_from_a_restored_cluster() {
 
 #[test]
 fn replica_deletes_expired_lines() {
-    let cluster = Archived::new(LOGS, 1);
+    let cluster = Cluster::new(LOGS, 1);
     let logs = cluster.start(&["--retention-hours=720", "--retention-mib=0"]);
     push_until_accepted(&logs[0], 20);
     let mut hours = 24;
@@ -101,7 +100,7 @@ fn replica_deletes_expired_lines() {
         // Each attempt changes the policy, because the replica may not have seen the earlier ones.
         hours = hours % 400 + 1;
         cluster.run(&["policy", &format!("--retention-hours={hours}")])?;
-        let (_, metrics) = logs[0].call("GET /metrics", "");
+        let (_, metrics) = logs[0].request("GET /metrics", "");
         ensure(metrics.contains("\nlogs_lines 0\n"), metrics)
     });
 }

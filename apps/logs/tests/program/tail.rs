@@ -3,20 +3,19 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-use apps_testing::data_dir::ensure;
-use apps_testing::program::Program;
+use apps_testing::{Process, ensure};
 use littleraft_test_support::eventually;
 
-const LOGS: &str = env!("CARGO_BIN_EXE_little-raft-logs");
+use crate::LOGS;
 
 #[test]
 fn tail_fails_when_its_replica_stops() {
-    let logs = Program::start(LOGS, &[]);
+    let logs = Process::start(LOGS, &[]);
     eventually(|| {
         let record = r#"{"body": {"stringValue": "hello"}}"#;
         let body =
             format!(r#"{{"resourceLogs": [{{"scopeLogs": [{{"logRecords": [{record}]}}]}}]}}"#);
-        let (status, response) = logs.call("POST /otlp/v1/logs", &body);
+        let (status, response) = logs.request("POST /otlp/v1/logs", &body);
         ensure(status == 200, response)
     });
     let mut tail = Command::new(LOGS)

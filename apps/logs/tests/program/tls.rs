@@ -4,15 +4,14 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
 use apps_common::Connector;
-use apps_testing::archived::Archived;
-use apps_testing::tls;
+use apps_testing::{Cluster, tls};
 use littleraft_test_support::eventually;
 
-const LOGS: &str = env!("CARGO_BIN_EXE_little-raft-logs");
+use crate::LOGS;
 
 #[test]
 fn relp_and_tail_use_tls() {
-    let cluster = Archived::new(LOGS, 1);
+    let cluster = Cluster::new(LOGS, 1);
     let dir = cluster.path("");
     tls::generate(&dir, &["server"]);
     let logs = cluster.serve_one(1, &tls::SERVER);

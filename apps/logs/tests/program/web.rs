@@ -1,14 +1,13 @@
 //! Tests the client port: websites cannot use a browser to send or read lines, and unauthenticated
 //! clients cannot flood the server's own log.
 
-use apps_testing::program::Program;
+use apps_testing::Process;
+
+use crate::LOGS;
 
 #[test]
 fn unknown_origins_and_hosts_are_rejected() {
-    let logs = Program::start(
-        env!("CARGO_BIN_EXE_little-raft-logs"),
-        &["--allow-host=logs.test"],
-    );
+    let logs = Process::start(LOGS, &["--allow-host=logs.test"]);
     let web_socket = [
         "Host: localhost",
         "Origin: https://evil.test",
@@ -27,7 +26,7 @@ fn unknown_origins_and_hosts_are_rejected() {
 
 #[test]
 fn invalid_relp_connections_do_not_flood_the_log() {
-    let logs = Program::start(env!("CARGO_BIN_EXE_little-raft-logs"), &[]);
+    let logs = Process::start(LOGS, &[]);
     for _ in 0..20 {
         assert_eq!(logs.status("1 syslog no-length", &[]), None);
     }

@@ -4,47 +4,46 @@ use std::fs;
 use std::io::{Write, read_to_string};
 use std::net::TcpStream;
 
-use apps_testing::archived::Archived;
-use apps_testing::program::Program;
+use apps_testing::{Cluster, Process};
 use littleraft_test_support::eventually;
 use serde_json::{Value, json};
 
-const SQL: &str = env!("CARGO_BIN_EXE_little-raft-sql");
+use crate::SQL;
 
 /// Runs a statement and returns the first value of its result.
-fn run(sql: &Program, name: &str, statement: &str) -> Value {
+fn run(sql: &Process, name: &str, statement: &str) -> Value {
     let body =
         json!({"requests": [{"type": "execute", "stmt": {"sql": statement}}, {"type": "close"}]});
-    let (_, text) = sql.call(&format!("POST /dev/{name}/v2/pipeline"), &body.to_string());
+    let (_, text) = sql.request(&format!("POST /dev/{name}/v2/pipeline"), &body.to_string());
     let answer: Value = serde_json::from_str(&text).expect(&text);
     assert_eq!(answer["results"][0]["type"], "ok", "{text}");
     answer["results"][0]["response"]["result"]["rows"][0][0]["value"].clone()
 }
 
-fn rows(sql: &Program, name: &str) -> Value {
+fn rows(sql: &Process, name: &str) -> Value {
     run(sql, name, "SELECT group_concat(x) FROM t")
 }
 
-fn manage(sql: &Program, method: &str, path: &str, body: &str) -> String {
-    let (status, text) = sql.call(&format!("{method} /v1/namespaces{path}"), body);
+fn manage(sql: &Process, method: &str, path: &str, body: &str) -> String {
+    let (status, text) = sql.request(&format!("{method} /v1/namespaces{path}"), body);
     assert_eq!(status, 200, "{text}");
     text
 }
 
 /// Creates a database whose table has the row `old`.
-fn create(sql: &Program, name: &str) {
+fn create(sql: &Process, name: &str) {
     let limit = r#"{"statement_timeout_ms": 54321}"#;
     manage(sql, "POST", &format!("/{name}/create"), limit);
     run(sql, name, "CREATE TABLE t AS SELECT 'old' AS x");
 }
 
 /// Exports the database `name` at a point in time to a new file.
-fn export(cluster: &Archived, name: &str, at: &str, file: &str) -> Result<Vec<u8>, String> {
+fn export(cluster: &Cluster, name: &str, at: &str, file: &str) -> Result<Vec<u8>, String> {
     cluster.run(&["export", "archive", name, file, "--at", at])?;
     Ok(fs::read(cluster.path(file)).expect("exported file should exist"))
 }
 
-fn import(sql: &Program, name: &str, file: &[u8]) {
+fn import(sql: &Process, name: &str, file: &[u8]) {
     let length = file.len();
     let head = format!("PUT /dev/{name}/file HTTP/1.0\r\nContent-Length: {length}\r\n\r\n");
     let mut stream = TcpStream::connect(sql.address).unwrap();
@@ -55,12 +54,12 @@ fn import(sql: &Program, name: &str, file: &[u8]) {
 
 #[test]
 fn cluster_is_restored_to_before_a_mistake() {
-    let cluster = Archived::new(SQL, 3);
+    let cluster = Cluster::new(SQL, 3);
     let sql = cluster.start(&[]);
     create(&sql[0], "ada");
-    let before = cluster.moment();
+    let before = cluster.restore_point();
     run(&sql[1], "ada", "UPDATE t SET x = 'wrong'");
-    let after = cluster.moment();
+    let after = cluster.restore_point();
     drop(sql);
 
     cluster.restore(&before);
@@ -68,7 +67,7 @@ fn cluster_is_restored_to_before_a_mistake() {
     run(&sql[2], "ada", "INSERT INTO t VALUES ('new')");
     create(&sql[0], "bob");
     assert_eq!(rows(&sql[1], "ada"), "old,new");
-    let later = cluster.moment();
+    let later = cluster.restore_point();
     // Points in time of both the parent timeline and the current one can be exported. Followers
     // forward the imports to the leader.
     for (file, at, expected) in [("parent", after, "wrong"), ("own", later, "old,new")] {
@@ -83,11 +82,11 @@ fn cluster_is_restored_to_before_a_mistake() {
 
 #[test]
 fn export_and_import_restore_one_database() {
-    let cluster = Archived::new(SQL, 1);
+    let cluster = Cluster::new(SQL, 1);
     let sql = &cluster.start(&[])[0];
     let names = ["ada", "bob", "deleted"];
     names.iter().for_each(|name| create(sql, name));
-    let before = cluster.moment();
+    let before = cluster.restore_point();
     run(sql, "ada", "DROP TABLE t");
     run(sql, "bob", "INSERT INTO t VALUES ('new')");
     manage(sql, "DELETE", "/deleted", "");
@@ -109,13 +108,13 @@ fn export_and_import_restore_one_database() {
     }
     // A client of sqld must not receive the current state instead of an earlier one.
     let past = json!({ "timestamp": before }).to_string();
-    let (_, text) = sql.call("POST /v1/namespaces/ada/fork/earlier", &past);
+    let (_, text) = sql.request("POST /v1/namespaces/ada/fork/earlier", &past);
     assert!(text.contains("unknown field `timestamp`"), "{text}");
 }
 
 #[test]
 fn archive_failure_is_reported_and_does_not_block_writes() {
-    let cluster = Archived::new(SQL, 1);
+    let cluster = Cluster::new(SQL, 1);
     cluster.bootstrap_without_archive();
     fs::write(cluster.path("archive"), "no directory").expect("file should be writable");
     let sql = &cluster.serve(&[])[0];
@@ -129,7 +128,7 @@ fn archive_failure_is_reported_and_does_not_block_writes() {
     };
     wait_for("nothing has been archived since", &|| sql.log());
     let metric = "\nlittle_raft_archive_lagging_since_timestamp_seconds ";
-    let metrics = || sql.call("GET /metrics", "").1;
+    let metrics = || sql.request("GET /metrics", "").1;
     assert!(!wait_for(metric, &metrics).contains(&format!("{metric}0")));
 
     fs::remove_file(cluster.path("archive")).expect("file should exist");
@@ -138,7 +137,7 @@ fn archive_failure_is_reported_and_does_not_block_writes() {
 
 #[test]
 fn wiped_cluster_waits_for_a_restore() {
-    let cluster = Archived::new(SQL, 3);
+    let cluster = Cluster::new(SQL, 3);
     let sql = cluster.start(&[]);
     create(&sql[0], "ada");
     let sql = cluster.lose_all_disks(sql);

@@ -2,18 +2,18 @@
 
 use std::thread;
 
-use apps_testing::data_dir::ensure;
-use apps_testing::program::Program;
+use apps_testing::{Process, ensure};
 use littleraft_test_support::eventually;
 use serde_json::{Value, json};
 
-const SQL: &str = env!("CARGO_BIN_EXE_little-raft-sql");
+use crate::SQL;
+
 const OUT_OF_MEMORY: &str = "SQLITE_NOMEM";
 
-fn start(flags: &[&str]) -> Program {
-    let sql = Program::start(SQL, flags);
+fn start(flags: &[&str]) -> Process {
+    let sql = Process::start(SQL, flags);
     eventually(|| {
-        let (status, body) = sql.call("POST /v1/namespaces/other/create", "");
+        let (status, body) = sql.request("POST /v1/namespaces/other/create", "");
         ensure(status == 200 || body.contains("NAMESPACE_EXISTS"), body)
     });
     for database in ["default", "other"] {
@@ -23,11 +23,11 @@ fn start(flags: &[&str]) -> Program {
 }
 
 /// Runs scripts in one stream, and returns the error code of each.
-fn codes(sql: &Program, database: &str, scripts: &[&str]) -> Vec<String> {
+fn codes(sql: &Process, database: &str, scripts: &[&str]) -> Vec<String> {
     let sequence = |script| json!({ "type": "sequence", "sql": script });
     let request = json!({ "requests": Vec::from_iter(scripts.iter().map(sequence)) });
     let path = format!("POST /dev/{database}/v2/pipeline");
-    let (_, body) = sql.call(&path, &request.to_string());
+    let (_, body) = sql.request(&path, &request.to_string());
     let response: Value = serde_json::from_str(&body).expect(&body);
     let results = response["results"].as_array().expect(&body).iter();
     let code = |result: &Value| result["error"]["code"].as_str().unwrap_or("OK").to_owned();

@@ -6,14 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, thread};
 
 use apps_common::Connector;
-use apps_testing::archived::Archived;
-use apps_testing::data_dir::ensure;
-use apps_testing::program::Program;
 use apps_testing::tls::{self, PEER, SERVER, connector, exchange};
+use apps_testing::{Cluster, Process, ensure};
 use littleraft_test_support::{eventually, free_address};
 use serde_json::json;
 
-const SQL: &str = env!("CARGO_BIN_EXE_little-raft-sql");
+use crate::SQL;
+
 const BODY: &str =
     r#"{"requests": [{"type": "execute", "stmt": {"sql": "CREATE TABLE IF NOT EXISTS t (x)"}}]}"#;
 const OK: &str = r#""type":"ok""#;
@@ -23,13 +22,13 @@ fn head(header: &str) -> String {
     format!("POST /v2/pipeline HTTP/1.1\r\n{header}\r\nContent-Length: {length}\r\n\r\n")
 }
 
-fn write(client: &Connector, sql: &Program) -> Result<(), String> {
+fn write(client: &Connector, sql: &Process) -> Result<(), String> {
     exchange(client, sql.address, &(head("Connection: close") + BODY), OK)
 }
 
 #[test]
 fn requests_are_forwarded_with_peer_certificates() {
-    let cluster = Archived::new(SQL, 2).with_elections();
+    let cluster = Cluster::new(SQL, 2).with_elections();
     let dir = cluster.path("");
     tls::generate(&dir, &["peer", "server", "client"]);
     let replicas = cluster.serve(&[&PEER[..], &SERVER, &["--trusted-ca-file=client.pem"]].concat());
@@ -52,7 +51,7 @@ fn requests_are_forwarded_with_peer_certificates() {
 
 #[test]
 fn moved_leader_is_reachable_after_member_update() {
-    let cluster = Archived::new(SQL, 1);
+    let cluster = Cluster::new(SQL, 1);
     let first = cluster.serve_one(1, &[]);
     let new = free_address();
     let old = SocketAddr::from(([127, 0, 0, 2], new.port()));
@@ -62,7 +61,7 @@ fn moved_leader_is_reachable_after_member_update() {
     let _second = cluster.join(2, new, &[]);
     eventually(|| {
         cluster.run(&["move-leader", "2"])?;
-        let (_, health) = first.call("GET /health", "");
+        let (_, health) = first.request("GET /health", "");
         ensure(health.contains("cannot forward to the leader"), health)
     });
     assert!(cluster.run(&["status"]).is_err());
@@ -73,10 +72,10 @@ fn moved_leader_is_reachable_after_member_update() {
 }
 
 /// Sends a request of the Hrana type `kind`, and returns the response if it is successful.
-fn execute(replica: &Program, kind: &str, sql: &str) -> Result<String, String> {
+fn execute(replica: &Process, kind: &str, sql: &str) -> Result<String, String> {
     let request = json!({"type": kind, "sql": sql, "stmt": {"sql": sql}});
     let body = json!({"requests": [request, {"type": "close"}]});
-    let (status, response) = replica.call("POST /v2/pipeline", &body.to_string());
+    let (status, response) = replica.request("POST /v2/pipeline", &body.to_string());
     ensure(
         status == 200 && !response.contains("error"),
         response.clone(),
@@ -85,7 +84,7 @@ fn execute(replica: &Program, kind: &str, sql: &str) -> Result<String, String> {
 }
 
 /// Repeats a request until `is_done` is set, and returns the number of requests.
-fn repeat(replica: &Program, (kind, sql): (&str, &str), is_done: &AtomicBool) -> usize {
+fn repeat(replica: &Process, (kind, sql): (&str, &str), is_done: &AtomicBool) -> usize {
     let mut count = 0;
     while !is_done.load(Ordering::SeqCst) {
         execute(replica, kind, sql).unwrap();
@@ -107,7 +106,7 @@ fn restart_leader_under_load() -> Result<(), String> {
         ("execute", INSERT),
         ("sequence", INSERT),
     ];
-    let cluster = Archived::new(SQL, 3);
+    let cluster = Cluster::new(SQL, 3);
     let mut followers = cluster.serve(&[]);
     let mut leader = followers.pop().unwrap();
     eventually(|| cluster.run(&["move-leader", "3"]));
@@ -155,7 +154,7 @@ fn slow_drain_does_not_block_the_cluster_despite_a_priority() {
 /// Returns an error after an election or the ten-second shutdown timeout, which a busy host can
 /// cause.
 fn terminate_preferred_leader_during_slow_request() -> Result<(), String> {
-    let cluster = Archived::new(SQL, 3).with_elections();
+    let cluster = Cluster::new(SQL, 3).with_elections();
     let mut replicas = cluster.serve(&[]);
     // A priority takes effect after ten election timeouts.
     eventually(|| cluster.run(&["timing", "set", "--heartbeat=50ms", "--election=250ms"]));
@@ -190,7 +189,7 @@ fn terminate_preferred_leader_during_slow_request() -> Result<(), String> {
 
 #[test]
 fn tokens_rotate_and_a_replica_without_one_serves_nothing() {
-    let cluster = Archived::new(SQL, 1);
+    let cluster = Cluster::new(SQL, 1);
     let old = "Authorization: Bearer old";
     let new = "Authorization: Bearer new";
     for (tokens, expected) in [("old", [200, 401]), ("new\nold\n", [200, 200])] {
@@ -212,7 +211,7 @@ fn tokens_rotate_and_a_replica_without_one_serves_nothing() {
 
 #[test]
 fn tokens_are_required_only_once_all_replicas_have_one() {
-    let cluster = Archived::new(SQL, 2).with_elections();
+    let cluster = Cluster::new(SQL, 2).with_elections();
     let mut replicas = cluster.serve(&[]);
     eventually(|| write(&Connector::default(), &replicas[0]));
     fs::write(cluster.path("tokens"), "secret").unwrap();

@@ -3,13 +3,13 @@
 use std::io::{Read, Write};
 use std::net::Shutdown;
 
-use apps_testing::program::Program;
+use apps_testing::Process;
 
-const SQL: &str = env!("CARGO_BIN_EXE_little-raft-sql");
+use crate::SQL;
 
 #[test]
 fn unknown_origins_and_hosts_are_rejected() {
-    let sql = Program::start(SQL, &["--allow-host=db.test"]);
+    let sql = Process::start(SQL, &["--allow-host=db.test"]);
     for call in ["POST /v2/pipeline", "PUT /file", "GET /file"] {
         let foreign = ["Host: localhost", "Origin: https://evil.test"];
         assert_eq!(sql.status(call, &foreign), Some(403), "{call}");
@@ -20,7 +20,7 @@ fn unknown_origins_and_hosts_are_rejected() {
 
 #[test]
 fn header_size_is_limited() {
-    let sql = Program::start(SQL, &[]);
+    let sql = Process::start(SQL, &[]);
     let status = |bytes| sql.status("GET /v2", &[&format!("Cookie: {}", "x".repeat(bytes))]);
     assert_eq!(status(30_000), Some(200));
     assert!(matches!(status(350_000), Some(431) | None));
@@ -28,7 +28,7 @@ fn header_size_is_limited() {
 
 #[test]
 fn disconnect_is_detected_after_trailing_bytes() {
-    let sql = Program::start(SQL, &[]);
+    let sql = Process::start(SQL, &[]);
     let endless =
         "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
     let body = format!(r#"{{"requests":[{{"type":"sequence","sql":"{endless}"}}]}}"#);

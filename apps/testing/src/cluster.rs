@@ -1,21 +1,21 @@
-//! A test cluster with an archive.
+//! A cluster of child processes, with an archive.
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
 
 use littleraft_test_support::{eventually, free_address};
 use tempfile::TempDir;
 
-use crate::program::Program;
+use crate::Process;
 
 const ADMIN_TOKEN_FILE: &str = "admin-token";
 
 /// The data directories and the archive of a test cluster.
-pub struct Archived {
-    path: &'static str,
+pub struct Cluster {
+    binary: &'static str,
     directory: TempDir,
     size: u64,
     members: String,
@@ -28,16 +28,16 @@ pub struct Archived {
     pub max_lag: &'static str,
 }
 
-impl Archived {
-    /// Prepares a cluster of `size` replicas of the binary at `path`. Once
+impl Cluster {
+    /// Prepares a cluster of `size` replicas of `binary`. Once
     /// [`serve`](Self::serve) has returned, a busy host does not change its leader.
-    pub fn new(path: &'static str, size: u64) -> Self {
+    pub fn new(binary: &'static str, size: u64) -> Self {
         let members = Vec::from_iter((1..=size).map(|id| format!("{id}={}", free_address())));
         let directory = tempfile::tempdir().expect("temp dir should be created");
         fs::write(directory.path().join(ADMIN_TOKEN_FILE), "admin-secret")
             .expect("token should be written");
         Self {
-            path,
+            binary,
             directory,
             endpoint: free_address(),
             admin_token_file: Some(ADMIN_TOKEN_FILE),
@@ -61,7 +61,7 @@ impl Archived {
     }
 
     /// Starts all replicas without waiting for the archive.
-    pub fn serve(&self, flags: &[&str]) -> Vec<Program> {
+    pub fn serve(&self, flags: &[&str]) -> Vec<Process> {
         let replicas = self.spawn(flags);
         if self.size > 1 && !self.has_elections {
             self.disable_elections(flags);
@@ -69,28 +69,39 @@ impl Archived {
         replicas
     }
 
-    fn spawn(&self, flags: &[&str]) -> Vec<Program> {
+    fn spawn(&self, flags: &[&str]) -> Vec<Process> {
         (1..=self.size)
             .map(|id| self.serve_one(id, flags))
             .collect()
     }
 
     /// Starts one replica.
-    pub fn serve_one(&self, id: u64, flags: &[&str]) -> Program {
+    pub fn serve_one(&self, id: u64, flags: &[&str]) -> Process {
         let mut command = self.command(&["serve", "--archive-url=archive"]);
         command.args(["--archive-max-lag", self.max_lag]);
-        let admin = if id == 1 {
+        command.arg(format!("--listen-admin={}", self.admin_address(id)));
+        Process::serve(command.args(self.member(id)).args(flags))
+    }
+
+    /// Starts one replica that keeps its data in `data_dir` and does not use the archive.
+    pub fn serve_without_archive(&self, id: u64, data_dir: &Path, flags: &[&str]) -> Process {
+        let mut command = self.command(&["serve", &format!("--id={id}"), &self.members]);
+        command.env_remove("LITTLE_RAFT_ARCHIVE_URL");
+        command.arg(format!("--listen-admin={}", self.admin_address(id)));
+        Process::serve(command.arg("--data-dir").arg(data_dir).args(flags))
+    }
+
+    fn admin_address(&self, id: u64) -> SocketAddr {
+        if id == 1 {
             self.endpoint
         } else {
             free_address()
-        };
-        command.arg(format!("--listen-admin={admin}"));
-        Program::serve(command.args(self.member(id)).args(flags))
+        }
     }
 
     /// Starts a new replica with the peer address `address`. It is configured through the
     /// environment.
-    pub fn join(&self, id: u64, address: SocketAddr, flags: &[&str]) -> Program {
+    pub fn join(&self, id: u64, address: SocketAddr, flags: &[&str]) -> Process {
         let mut command = self.command(&["serve", "--archive-url=archive"]);
         command
             .env("LITTLE_RAFT_ID", id.to_string())
@@ -98,7 +109,7 @@ impl Archived {
             .env("LITTLE_RAFT_PEER_ADDRESS", address.to_string())
             .env("LITTLE_RAFT_LISTEN_ADMIN", free_address().to_string())
             .env("LITTLE_RAFT_JOIN", self.first_peer());
-        Program::serve(command.args(flags))
+        Process::serve(command.args(flags))
     }
 
     /// Returns the peer address of replica 1.
@@ -108,7 +119,7 @@ impl Archived {
     }
 
     /// Starts all replicas and waits until the archive has a restorable point in time.
-    pub fn start(&self, flags: &[&str]) -> Vec<Program> {
+    pub fn start(&self, flags: &[&str]) -> Vec<Process> {
         let replicas = self.serve(flags);
         self.await_snapshot();
         replicas
@@ -125,16 +136,16 @@ impl Archived {
 
     /// Records the current time, waits until that point in time can be restored from the archive,
     /// and returns it. All subsequent writes have a later cluster time.
-    pub fn moment(&self) -> String {
-        let moment = now();
-        eventually(|| self.run(&["restore", "archive", "--dry-run", "--at", &moment]));
-        moment
+    pub fn restore_point(&self) -> String {
+        let time = humantime::format_rfc3339_nanos(SystemTime::now()).to_string();
+        eventually(|| self.run(&["restore", "archive", "--dry-run", "--at", &time]));
+        time
     }
 
     /// Deletes all data directories and restores them to a point in time. The member files next to
     /// the directories are kept.
-    pub fn restore(&self, moment: &str) {
-        self.restore_all(&["--at", moment]);
+    pub fn restore(&self, time: &str) {
+        self.restore_all(&["--at", time]);
     }
 
     fn restore_all(&self, target: &[&str]) {
@@ -142,9 +153,9 @@ impl Archived {
             fs::remove_dir_all(self.path(&id.to_string())).expect("data directory should exist");
             self.restore_one(id, flags).expect("restore should succeed")
         };
-        let printed = restore(1, target);
+        let output = restore(1, target);
         for id in 2..=self.size {
-            let rest = printed.split("--timeline ").nth(1);
+            let rest = output.split("--timeline ").nth(1);
             let rest = rest.expect("restore should print the timeline ID");
             restore(id, &["--timeline", &rest[..16]]);
         }
@@ -152,8 +163,8 @@ impl Archived {
 
     /// Verifies the archive once it has all writes, and then deletes all data. The replicas must
     /// refuse to start empty, and are then restored.
-    pub fn lose_all_disks(&self, replicas: Vec<Program>) -> Vec<Program> {
-        self.moment();
+    pub fn lose_all_disks(&self, replicas: Vec<Process>) -> Vec<Process> {
+        self.restore_point();
         self.run(&["archive", "verify", "--archive-url=archive"])
             .expect("archive should be intact");
         drop(replicas);
@@ -177,9 +188,8 @@ impl Archived {
 
     /// Bootstraps a sole replica without the archive, so that the archive is not checked.
     pub fn bootstrap_without_archive(&self) {
-        let mut command = self.command(&["serve"]);
-        command.env_remove("LITTLE_RAFT_ARCHIVE_URL");
-        Program::serve(command.args(self.member(1))).await_log("has started");
+        let replica = self.serve_without_archive(1, &self.path("1"), &[]);
+        replica.await_log("has started");
     }
 
     /// Restores one replica from the archive, and returns the command's output.
@@ -188,17 +198,17 @@ impl Archived {
     }
 
     /// Runs a subcommand with the flags of one replica.
-    pub fn run_for(&self, id: u64, words: &[&str]) -> Result<String, String> {
-        outcome(self.command(words).args(self.member(id)))
+    pub fn run_for(&self, id: u64, args: &[&str]) -> Result<String, String> {
+        outcome(self.command(args).args(self.member(id)))
     }
 
     /// Runs a subcommand in the test's directory. Returns stdout on success, and stderr on failure.
-    pub fn run(&self, words: &[&str]) -> Result<String, String> {
+    pub fn run(&self, args: &[&str]) -> Result<String, String> {
         // An administrative command has no effect if its initial status request times out.
         let is_unsent = |error: &str| {
             error.contains("cannot reach a replica") && error.contains("deadline has elapsed")
         };
-        eventually(|| match outcome(&mut self.command(words)) {
+        eventually(|| match outcome(&mut self.command(args)) {
             Err(error) if is_unsent(&error) => Err(error),
             result => Ok(result),
         })
@@ -206,18 +216,18 @@ impl Archived {
 
     /// Sets a long election timeout, so that a busy host does not cause elections.
     pub fn disable_elections(&self, serve_flags: &[&str]) {
-        let mut words = vec!["timing", "set", "--election", "10s"];
-        words.extend(
+        let mut args = vec!["timing", "set", "--election", "10s"];
+        args.extend(
             serve_flags
                 .iter()
                 .filter(|flag| flag.starts_with("--peer-")),
         );
-        eventually(|| self.run(&words));
+        eventually(|| self.run(&args));
     }
 
-    fn command(&self, words: &[&str]) -> Command {
-        let mut command = Command::new(self.path);
-        command.current_dir(&self.directory).args(words);
+    fn command(&self, args: &[&str]) -> Command {
+        let mut command = Command::new(self.binary);
+        command.current_dir(&self.directory).args(args);
         command.env("LITTLE_RAFT_ENDPOINTS", self.endpoint.to_string());
         command.envs(
             self.admin_token_file
@@ -241,9 +251,4 @@ fn outcome(command: &mut Command) -> Result<String, String> {
     } else {
         Err(text(output.stderr))
     }
-}
-
-/// Returns the current time in the format of `--at`.
-pub fn now() -> String {
-    humantime::format_rfc3339_nanos(SystemTime::now()).to_string()
 }

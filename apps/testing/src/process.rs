@@ -9,14 +9,14 @@ use littleraft_test_support::{eventually, free_address};
 use tempfile::TempDir;
 
 /// A running replica. Dropping it ends the process without a graceful shutdown.
-pub struct Program {
-    process: Child,
+pub struct Process {
+    child: Child,
     /// The address of the client port.
     pub address: SocketAddr,
     directory: TempDir,
 }
 
-impl Program {
+impl Process {
     /// Starts the binary at `path` as a single-replica cluster, and waits until it is listening.
     pub fn start(path: &str, flags: &[&str]) -> Self {
         let members = format!("--members=1={}", free_address());
@@ -37,22 +37,22 @@ impl Program {
 
     fn serve_in(directory: TempDir, command: &mut Command) -> Self {
         let address = free_address();
-        let process = command
+        let child = command
             .args(["--with-parent", &format!("--listen={address}")])
             .stdin(Stdio::piped())
             .stderr(File::create(directory.path().join("log")).expect("log file should be created"))
             .spawn();
-        let mut program = Self {
-            process: process.expect("process should start"),
+        let mut process = Self {
+            child: child.expect("process should start"),
             address,
             directory,
         };
         eventually(|| {
-            let is_running = matches!(program.process.try_wait(), Ok(None));
+            let is_running = matches!(process.child.try_wait(), Ok(None));
             assert!(is_running, "process exited during startup");
-            TcpStream::connect(address).map_err(|error| error.to_string())
+            TcpStream::connect(address)
         });
-        program
+        process
     }
 
     /// Returns the process's log output.
@@ -70,10 +70,7 @@ impl Program {
 
     /// Connects once the replica has started, because it closes connections during a slow start.
     pub fn connect(&self) -> TcpStream {
-        eventually(|| {
-            let log = self.log();
-            log.contains("has started").then_some(()).ok_or(log)
-        });
+        self.await_log("has started");
         TcpStream::connect(self.address).expect("server should be listening")
     }
 
@@ -91,15 +88,15 @@ impl Program {
     }
 
     /// Sends a request with a JSON body. Returns the response status and body.
-    pub fn call(&self, method_and_path: &str, body: &str) -> (u16, String) {
+    pub fn request(&self, method_and_path: &str, body: &str) -> (u16, String) {
         let headers = format!(
             "Content-Type: application/json\r\nContent-Length: {}",
             body.len()
         );
-        let answer = self.exchange(&format!(
+        let response = self.exchange(&format!(
             "{method_and_path} HTTP/1.0\r\n{headers}\r\n\r\n{body}"
         ));
-        let (head, body) = answer.split_once("\r\n\r\n").expect(&answer);
+        let (head, body) = response.split_once("\r\n\r\n").expect(&response);
         let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
         (status.expect(head), body.to_owned())
     }
@@ -110,11 +107,11 @@ impl Program {
         stream
             .write_all(text.as_bytes())
             .expect("request should be sent");
-        let mut answer = String::new();
+        let mut response = String::new();
         stream
-            .read_to_string(&mut answer)
+            .read_to_string(&mut response)
             .expect("response should be readable");
-        answer
+        response
     }
 
     /// Sends SIGTERM and waits for the process to exit.
@@ -129,26 +126,26 @@ impl Program {
 
     /// Like [`terminate_during`](Self::terminate_during), with the name of another signal.
     pub fn stop_with(&mut self, signal: &str, draining: impl FnOnce(&Self)) {
-        let kill = format!("kill -{signal} {}", self.process.id());
-        let sent = Command::new("sh").args(["-c", &kill]).status();
-        assert!(sent.is_ok_and(|status| status.success()));
+        let kill = format!("kill -{signal} {}", self.child.id());
+        let status = Command::new("sh").args(["-c", &kill]).status();
+        assert!(status.is_ok_and(|status| status.success()));
         eventually(|| match TcpStream::connect(self.address) {
             Ok(_) => Err("the client port is still open".to_owned()),
             Err(_) => Ok(()),
         });
         draining(self);
         let status = eventually(|| {
-            let status = self.process.try_wait().expect("process should exist");
+            let status = self.child.try_wait().expect("process should exist");
             status.ok_or_else(|| "the process is still running".to_owned())
         });
         assert!(status.success(), "{status}");
     }
 }
 
-impl Drop for Program {
+impl Drop for Process {
     fn drop(&mut self) {
         // `wait` closes the child's stdin, which makes the child exit.
-        let _ = self.process.wait();
+        let _ = self.child.wait();
         eprint!("{}", self.log());
     }
 }
