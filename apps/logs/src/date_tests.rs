@@ -6,7 +6,7 @@ use std::time::Duration;
 use littleraft::transport::MemoryCluster;
 use tokio::time::timeout;
 
-use crate::http::{Client, line};
+use crate::fixtures::{Client, line};
 use crate::logs::HOUR;
 
 const MONTH: u64 = 30 * 24 * HOUR;

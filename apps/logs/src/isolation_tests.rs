@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
-use crate::http::{Client, line};
+use crate::fixtures::{Client, line};
 use crate::limit_tests::relp;
 
 type Tail = WebSocketStream<MaybeTlsStream<TcpStream>>;

@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::{pause, sleep, timeout};
 
 use crate::body::BODY_BYTES_MAX;
-use crate::http::{Client, line};
+use crate::fixtures::{Client, FORM, line};
 use crate::line::{Batch, Labels, Line, Record, Time};
 use crate::logs::{IsCanceled, Logs, Retention, SelectError};
 use crate::memory::BUDGET_BYTES;
@@ -23,7 +23,6 @@ use crate::users::Users;
 
 /// Only used with a paused clock.
 const HOUR: Duration = Duration::from_secs(3_600);
-const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
 const JSON: (&str, &str) = ("content-type", "application/json");
 const PUSH: &str = "POST /loki/api/v1/push HTTP/1.1\r\nHost: localhost\r\n";
 const TAIL: &str = "GET /loki/api/v1/tail?query=%7B%7D HTTP/1.1\r\nHost: localhost\r\n\

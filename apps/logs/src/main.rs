@@ -8,9 +8,11 @@ mod compute;
 mod date_tests;
 mod error;
 mod files;
+#[cfg(test)]
+mod fixtures;
 mod follow;
 #[cfg(test)]
-mod http;
+mod http_tests;
 #[cfg(test)]
 mod isolation_tests;
 #[cfg(test)]

@@ -7,9 +7,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use tokio_tungstenite::connect_async;
 
-use crate::http::{Client, line};
-
-const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
+use crate::fixtures::{Client, FORM, line};
 
 fn encode(query: &str) -> String {
     form_urlencoded::Serializer::new(String::new())

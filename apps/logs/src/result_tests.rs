@@ -5,13 +5,11 @@ use axum::http::Request;
 use serde_json::{Value, json};
 use tokio_tungstenite::connect_async;
 
-use crate::http::{Client, line};
+use crate::fixtures::{Client, FORM, line};
 use crate::limit_tests::relp;
 use crate::logs::{HOUR, PolicyChange};
 use crate::machine::Command;
 use crate::memory::BUDGET_BYTES;
-
-const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded");
 
 #[tokio::test]
 async fn parameters_are_honored_or_rejected() {

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use tokio_tungstenite::connect_async;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
-use crate::http::{Client, line};
+use crate::fixtures::{Client, line};
 use crate::line::LABELS_BYTES_MAX;
 use crate::tenant::Tenants;
 use crate::users::Users;

@@ -3,9 +3,8 @@
 use std::ops::Range;
 
 use crate::line::{Batch, Labels, Record, Time};
-use crate::logs::{Logs, Retention};
+use crate::logs::{HOUR, Logs, Retention};
 
-const HOUR: Time = 3_600 * 1_000_000_000;
 const KEEP: Retention = Retention {
     age: 100 * HOUR,
     bytes: 1 << 20,

@@ -10,7 +10,7 @@ use prost::Message;
 use serde_json::{Value, json};
 
 use super::{Format, JSON, PROTOBUF, lines};
-use crate::http::Client;
+use crate::fixtures::Client;
 use crate::line::{Streams, name};
 
 async fn export(client: &Client, kind: &str, encoding: &str, body: &[u8]) -> (StatusCode, String) {

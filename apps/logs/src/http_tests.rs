@@ -1,151 +1,14 @@
 //! Tests of the HTTP API against one in-memory replica.
 
-use std::future::IntoFuture;
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, mpsc};
-use std::time::SystemTime;
+use std::sync::mpsc;
 
-use apps_common::{ArchiveHandle, Metrics, Restorable, unix_nanos};
-use axum::Router;
-use axum::body::{Body, to_bytes};
-use axum::http::{Request, StatusCode};
-use littleraft::Replica;
-use littleraft::disk::MemoryDisk;
-use littleraft::transport::MemoryCluster;
+use axum::body::Body;
+use axum::http::Request;
 use serde_json::{Value, json};
-use tempfile::TempDir;
-use tokio::net::TcpListener;
-use tower::ServiceExt;
 
-use crate::logs::Retention;
-use crate::machine::{LocalState, Machine};
-use crate::router;
-use crate::service::Service;
+use crate::fixtures::{Client, FORM, line, texts};
+use crate::logs::HOUR;
 use crate::users::Users;
-
-const HOUR: u64 = 3_600 * 1_000_000_000;
-
-/// A test client with its own replica.
-pub struct Client {
-    pub service: Arc<Service>,
-    pub router: Router,
-    /// How far the date of the replica's host is ahead, in nanoseconds.
-    pub clock_offset: Arc<AtomicU64>,
-    _dir: TempDir,
-}
-
-impl Client {
-    pub fn new() -> Self {
-        Self::with(None)
-    }
-
-    pub fn with(users: Option<Users>) -> Self {
-        Self::member(&MemoryCluster::new(), 1, 1, users)
-    }
-
-    /// Starts the replica `id` of a cluster with `size` replicas.
-    pub fn member(cluster: &MemoryCluster, id: u64, size: u64, users: Option<Users>) -> Self {
-        let keep = Retention {
-            age: HOUR,
-            bytes: 1 << 20,
-        };
-        let dir = tempfile::tempdir().unwrap();
-        let local = LocalState::default();
-        let shared = local.clone();
-        let replica = Replica::builder(id)
-            .members((1..=size).map(|id| (id, format!("memory-{id}"))))
-            .data_dir(dir.path())
-            .disk(MemoryDisk::new())
-            .cluster(cluster.link(id))
-            .start_durable(move |dir| Ok(Machine::create(dir)?.with_local(shared.clone())));
-        let metrics = Metrics::new("logs", dir.path());
-        let started = (replica.unwrap(), ArchiveHandle::default(), metrics);
-        let clock_offset = Arc::new(AtomicU64::new(0));
-        let offset = Arc::clone(&clock_offset);
-        let clock = move || unix_nanos(SystemTime::now()) + offset.load(Ordering::Relaxed);
-        let service = Service::new(started, local, keep.into(), Box::new(clock));
-        let router = router(Arc::clone(&service), users);
-        Self {
-            service,
-            router,
-            clock_offset,
-            _dir: dir,
-        }
-    }
-
-    /// Serves the routes on a loopback port, for WebSocket clients.
-    pub async fn listen(&self) -> SocketAddr {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        tokio::spawn(axum::serve(listener, self.router.clone()).into_future());
-        address
-    }
-
-    pub async fn send_request(&self, request: Request<Body>) -> (StatusCode, String) {
-        let answer = self.router.clone().oneshot(request).await;
-        let (head, body) = answer.expect("router should be infallible").into_parts();
-        let body = to_bytes(body, usize::MAX)
-            .await
-            .expect("body should be readable");
-        let body = String::from_utf8(body.into()).expect("body should be UTF-8");
-        (head.status, body)
-    }
-
-    pub async fn post(
-        &self,
-        path: &str,
-        headers: &[(&str, &str)],
-        body: &[u8],
-    ) -> (StatusCode, String) {
-        let mut request = Request::post(format!("/loki/api/v1/{path}"));
-        for (name, value) in headers {
-            request = request.header(*name, *value);
-        }
-        let request = request.body(Body::from(body.to_vec()));
-        self.send_request(request.expect("request should be valid"))
-            .await
-    }
-
-    pub async fn push(&self, body: &Value) -> (StatusCode, String) {
-        let headers = [("content-type", "application/json")];
-        self.post("push", &headers, body.to_string().as_bytes())
-            .await
-    }
-
-    pub async fn get(&self, path: &str) -> Value {
-        let request = Request::get(format!("/loki/api/v1/{path}")).body(Body::empty());
-        let (status, body) = self
-            .send_request(request.expect("request should be valid"))
-            .await;
-        assert_eq!(status, StatusCode::OK, "{path}: {body}");
-        serde_json::from_str(&body).expect(&body)
-    }
-
-    /// Returns the text of every line.
-    pub async fn texts(&self) -> Vec<String> {
-        let answer = self
-            .get("query_range?query={}&direction=forward&start=0")
-            .await;
-        texts(&answer)
-    }
-}
-
-fn texts(answer: &Value) -> Vec<String> {
-    let streams = answer["data"]["result"]
-        .as_array()
-        .expect("result should be an array");
-    let values = streams
-        .iter()
-        .flat_map(|stream| stream["values"].as_array());
-    let texts = values.flatten().filter_map(|value| value[1].as_str());
-    texts.map(str::to_owned).collect()
-}
-
-/// Returns a push body with one line in the stream `{app="..."}`.
-pub fn line(app: &str, time: u64, text: &str) -> Value {
-    json!({ "streams": [{ "stream": { "app": app }, "values": [[time.to_string(), text]] }] })
-}
 
 #[tokio::test]
 async fn push_accepts_explicit_and_implicit_compression() {
@@ -253,10 +116,9 @@ async fn metadata_does_not_create_streams() {
     }]);
     assert_eq!(answer["data"]["result"], expected);
 
-    let form = ("content-type", "application/x-www-form-urlencoded");
     let flags = ("x-loki-response-encoding-flags", "categorize-labels");
     let (_, answer) = client
-        .post("query_range", &[form, flags], b"query={}")
+        .post("query_range", &[FORM, flags], b"query={}")
         .await;
     assert!(
         answer.starts_with(r#"{"status":"success","data":{"encodingFlags":["categorize-labels"],"#)
@@ -372,7 +234,7 @@ async fn query_is_read_from_the_url_or_a_form() {
         let pushed = client.push(&line(app, client.service.time(), app)).await;
         assert_eq!(pushed.0, 204);
     }
-    let form = [("content-type", "application/x-www-form-urlencoded")];
+    let form = [FORM];
     let query = b"query=%7Bapp%3D%22web%22%7D";
     let (_, answer) = client.post("query_range", &form, query).await;
     assert_eq!(texts(&serde_json::from_str(&answer).unwrap()), ["web"]);
