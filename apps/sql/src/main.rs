@@ -2,6 +2,8 @@
 
 mod failure;
 mod files;
+#[cfg(test)]
+mod fixtures;
 mod http;
 mod point_in_time;
 mod service;

@@ -7,20 +7,20 @@ use std::{fs, thread};
 use crate::files::directory::aux_path;
 use crate::files::new_file::NewFile;
 use crate::files::view::View;
+use crate::fixtures::{TestDatabase, code, pipeline, send_request};
 use crate::state::catalog::DEFAULT;
 use crate::state::tests::{Replica, small};
 use crate::statements::hrana::Statements;
-use crate::statements::session_tests::{Database, code, pipeline, send_request};
 
 const REWRITE: &str = "REPLACE INTO t (rowid, x) VALUES (1, randomblob(3000000))";
 
-fn wal_bytes(database: &Database) -> u64 {
+fn wal_bytes(database: &TestDatabase) -> u64 {
     let path = aux_path(&database.file().stored.path, "-wal");
     fs::metadata(path).unwrap().len()
 }
 
 /// Rewrites one row until the WAL shrinks.
-fn write_until_truncated(database: &Database) {
+fn write_until_truncated(database: &TestDatabase) {
     let mut writer = database.session();
     let mut largest = 0;
     while wal_bytes(database) >= largest {
@@ -32,7 +32,7 @@ fn write_until_truncated(database: &Database) {
 
 #[test]
 fn readers_that_pin_an_oversized_wal_are_aborted() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let config = r#"{"statement_timeout_ms": 600000}"#;
     let (status, _) = database.send("POST", "/v1/namespaces/default/config", config);
     assert_eq!(status, 200);
@@ -96,7 +96,7 @@ fn view_keeps_its_state_without_pinning_the_wal() {
 
 #[test]
 fn view_survives_replacement_by_a_smaller_database() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let (_, small_file) = database.send("GET", "/file", "");
     let insert = "INSERT INTO t VALUES (randomblob(100000))";
     assert_eq!(code(&mut database.session(), insert), None);
@@ -117,7 +117,7 @@ impl Replica {
 
 #[test]
 fn wal_shrinks_once_its_readers_are_gone() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut reader = database.session();
     for sql in ["BEGIN", "SELECT count(*) FROM t"] {
         assert_eq!(code(&mut reader, sql), None);
@@ -143,7 +143,7 @@ fn wal_shrinks_once_its_readers_are_gone() {
 
 #[test]
 fn shrinking_does_not_invalidate_a_current_snapshot() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut session = database.session();
     let insert = "INSERT INTO t VALUES (zeroblob(9000000))";
     for sql in [insert, "BEGIN", "SELECT count(*) FROM t"] {
@@ -157,7 +157,7 @@ fn shrinking_does_not_invalidate_a_current_snapshot() {
 
 #[test]
 fn writes_are_rejected_while_an_uninterruptible_reader_pins_an_overfull_wal() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     // This connection is not registered with the pool, so it cannot be aborted.
     let reader = database.client();
     let reader = reader.connection.lock();
@@ -184,7 +184,7 @@ fn writes_are_rejected_while_an_uninterruptible_reader_pins_an_overfull_wal() {
 /// Reads of all databases would wait for a checkpoint on the apply thread.
 #[test]
 fn writer_checkpoints_instead_of_the_state_machine() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut session = database.session();
     let insert = "INSERT INTO t VALUES (zeroblob(5000000))";
     assert_eq!(code(&mut session, insert), None);

@@ -29,18 +29,6 @@ pub struct ApiOptions {
     pub write_idle_timeout: Duration,
 }
 
-#[cfg(test)]
-impl Default for ApiOptions {
-    fn default() -> Self {
-        Self {
-            tokens: Vec::new(),
-            domain: None,
-            connector: Connector::default(),
-            write_idle_timeout: crate::statements::streams::WRITE_IDLE_TIMEOUT,
-        }
-    }
-}
-
 /// The state that all requests share.
 pub struct Api {
     pub(super) service: Arc<Service>,

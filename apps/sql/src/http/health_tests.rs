@@ -8,11 +8,10 @@ use axum::extract::Request;
 use tokio::net::TcpListener;
 use tower::ServiceExt;
 
-use crate::http::pair::{Member, Pair};
+use crate::fixtures::{Member, Pair, TestDatabase};
 use crate::service::Service;
 use crate::state::catalog::NewSettings;
 use crate::state::command::Action;
-use crate::statements::session_tests::Database;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -37,7 +36,7 @@ fn wait_until(condition: impl Fn() -> bool) {
 
 #[test]
 fn leader_with_a_stalled_state_machine_is_not_ready() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let stalled = stall(&database.service);
     assert_eq!(database.send("GET", "/health", "").0, 503);
     drop(stalled);
@@ -56,7 +55,7 @@ fn follower_is_ready_only_if_it_can_forward_requests() {
     // The leader has not announced its port yet.
     assert_eq!(health(follower), 503);
     pair.runtime.block_on(async {
-        for Member { api, router } in &pair.members {
+        for Member { api, router, .. } in &pair.members {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             api.start_peer_tasks(listener.local_addr().unwrap().port());
             tokio::spawn(axum::serve(listener, router.clone()).into_future());
@@ -65,10 +64,10 @@ fn follower_is_ready_only_if_it_can_forward_requests() {
     wait_until(|| pair.members.iter().all(|member| health(member) == 200));
 
     // A follower that cannot apply entries, as on a full disk, still forwards requests.
-    let _stalled = stall(&follower.api.service);
+    let _stalled = stall(&follower.service);
     wait_until(|| health(follower) == 200);
     // The follower cannot authorize requests for a database whose creation it has not applied.
     let create = Action::Create("new".to_owned(), NewSettings::default());
-    leader.api.service.dispatch(create.into(), None).unwrap();
+    leader.service.dispatch(create.into(), None).unwrap();
     assert_eq!(health(follower), 503);
 }

@@ -14,11 +14,10 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tower::ServiceExt;
 
+use crate::fixtures::{Member, Pair, pipeline};
 use crate::http::leader::SURVIVAL_TIMEOUT;
-use crate::http::pair::{Member, Pair};
 use crate::state::catalog::DEFAULT;
 use crate::statements::replacement::was_applied;
-use crate::statements::session_tests::pipeline;
 
 const DEADLINE: Duration = Duration::from_secs(120);
 const OK: &str = r#""type":"ok""#;
@@ -92,7 +91,7 @@ fn check_failover(
             let mut request = cluster.forward(follower, "POST", "/v2/pipeline").await;
             let started_at = Instant::now();
             before(&mut request.connection, follower).await;
-            let replica = &leader.api.service.replica;
+            let replica = &leader.service.replica;
             let successor = Some(follower.api.id);
             while replica.transfer_leadership(successor).await.is_err() {}
             after(&mut request.connection).await;
@@ -138,7 +137,7 @@ fn statement_is_repeated_after_a_leadership_transfer() {
 #[test]
 fn statement_is_repeated_after_an_announced_shutdown() {
     let announce = async |_: &mut TcpStream, follower: &Member| {
-        let status = follower.api.service.replica.status();
+        let status = follower.service.replica.status();
         let path = format!("/replica/{}/stopping/{}", status.cluster_id, status.term);
         let request = Request::get(path).body(Body::empty()).unwrap();
         let response = follower.router.clone().oneshot(request).await.unwrap();
@@ -158,7 +157,7 @@ fn forwarded_requests_fail_on_a_partitioned_follower() {
     let cluster = Intercepted::start();
     // A sole voter never steps down, and does not transfer leadership when it stops.
     let (leader, follower) = eventually(|| {
-        let replica = &cluster.pair.members[0].api.service.replica;
+        let replica = &cluster.pair.members[0].service.replica;
         let demoted = replica.change_members(MemberChange::new().demote(2)).wait();
         demoted.map_err(|error| error.to_string())?;
         let (leader, follower) = cluster.pair.roles();
@@ -171,7 +170,7 @@ fn forwarded_requests_fail_on_a_partitioned_follower() {
         let statement = cluster.forward(follower, "POST", "/v2/pipeline").await;
         let upload = cluster.forward(follower, "PUT", "/file").await;
         // The connections stay open, as they do in a partition.
-        leader.api.service.replica.stop().await.unwrap();
+        leader.service.replica.stop().await.unwrap();
         for response in [statement.response, upload.response] {
             let response = response.await.unwrap();
             assert!(response.contains("OUTCOME_UNKNOWN"), "{response}");
@@ -185,9 +184,9 @@ fn import_stops_waiting_for_its_outcome_without_a_quorum() {
     // If the follower becomes the leader, it steps down only after an election timeout.
     pair.set_election_timeout(Duration::from_secs(1));
     let (leader, follower) = pair.roles();
-    let service = Arc::clone(&follower.api.service);
+    let service = Arc::clone(&follower.service);
     let (database, _) = service.find(DEFAULT).unwrap();
-    leader.api.service.replica.stop().wait().unwrap();
+    leader.service.replica.stop().wait().unwrap();
     let (sender, result) = mpsc::channel();
     thread::spawn(move || sender.send(was_applied(&service, &database, 0)));
     assert_eq!(result.recv_timeout(DEADLINE), Ok(false));

@@ -22,8 +22,6 @@ mod names;
 mod namespaces;
 #[cfg(test)]
 mod namespaces_tests;
-#[cfg(test)]
-mod pair;
 mod peers;
 mod pipes;
 pub mod policy;

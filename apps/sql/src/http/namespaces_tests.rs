@@ -3,13 +3,13 @@
 use axum::extract::Request;
 use serde_json::{Value, json};
 
+use crate::fixtures::{TestDatabase, pipeline};
 use crate::http::api::ApiOptions;
-use crate::statements::session_tests::{Database, pipeline};
 
 const OPERATOR: &str = "the-token-of-the-operator";
 const ADA: &str = "the-token-of-ada-only";
 
-impl Database {
+impl TestDatabase {
     fn manage(&self, call: &str, body: Value) -> u16 {
         self.status(
             &format!("POST /v1/namespaces/{call}"),
@@ -52,8 +52,8 @@ impl Database {
     }
 }
 
-fn with_login() -> Database {
-    let database = Database::with(ApiOptions {
+fn with_login() -> TestDatabase {
+    let database = TestDatabase::with(ApiOptions {
         tokens: vec![OPERATOR.to_owned()],
         ..ApiOptions::default()
     });
@@ -81,7 +81,7 @@ fn previous_token_works_until_it_is_revoked() {
 #[test]
 fn name_comes_from_path_header_or_host() {
     let domain = Some("db.test".to_owned());
-    let database = Database::with(ApiOptions {
+    let database = TestDatabase::with(ApiOptions {
         domain,
         ..ApiOptions::default()
     });
@@ -117,7 +117,7 @@ fn name_comes_from_path_header_or_host() {
 
 #[test]
 fn databases_are_created_forked_and_deleted() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     database.call(&["INSERT INTO t VALUES (1)"]);
     for (call, body, status) in [
         ("default/fork/copy", json!({}), 200),
@@ -190,7 +190,7 @@ fn stream_cannot_be_resumed_from_another_database() {
 
 #[test]
 fn size_limit_is_enforced() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     assert_eq!(
         database.manage("small/create", json!({ "max_db_size": "16 KiB" })),
         200
@@ -224,7 +224,7 @@ fn size_limit_is_enforced() {
 
 #[test]
 fn metrics_and_config_report_each_database() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     database.call(&["SELECT 1", "SELECT 2", "SELECT 3"]);
     let page = String::from_utf8(database.send("GET", "/metrics", ()).1.into())
         .expect("metrics should be UTF-8");

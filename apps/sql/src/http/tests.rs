@@ -16,15 +16,15 @@ use tokio::time::timeout;
 use tower::ServiceExt;
 
 use crate::failure::Failure;
+use crate::fixtures::{TestDatabase, code, pipeline};
 use crate::http::api::ApiOptions;
 use crate::statements::client::Caller;
 use crate::statements::hrana;
-use crate::statements::session_tests::{Database, code, pipeline};
 use crate::statements::streams::{Streams, WRITE_IDLE_TIMEOUT};
 
 #[test]
 fn infinite_statement_stops_when_the_client_disconnects() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let address = database.runtime.block_on(async {
         let listener = TcpListener::bind("127.0.0.1:0")
             .await
@@ -64,7 +64,7 @@ fn infinite_statement_stops_when_the_client_disconnects() {
 /// function.
 #[test]
 fn statement_is_interrupted_promptly_after_disconnect() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let client = database.client();
     let connection = client.connection.lock();
     let watched = &client.watched;
@@ -77,7 +77,7 @@ fn statement_is_interrupted_promptly_after_disconnect() {
 
 #[test]
 fn partial_bodies_share_a_budget_and_do_not_starve_small_requests() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let post = |path, body| {
         Request::post(path)
             .body(body)
@@ -107,7 +107,7 @@ fn partial_bodies_share_a_budget_and_do_not_starve_small_requests() {
 
 #[test]
 fn response_size_limit_covers_the_whole_pipeline() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     // The first result is small enough to read quickly. The second result would be within the size
     // limit on its own.
     let results = database.call(&[
@@ -121,7 +121,7 @@ fn response_size_limit_covers_the_whole_pipeline() {
 
 #[test]
 fn column_names_and_errors_count_toward_the_response_limit() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let long = "x".repeat(1 << 20);
     let store = |id, sql| json!({ "type": "store_sql", "sql_id": id, "sql": sql });
     let texts = [format!("SELECT 1 AS {long}"), format!("SELECT {long}")];
@@ -145,7 +145,7 @@ fn column_names_and_errors_count_toward_the_response_limit() {
 
 #[test]
 fn transaction_expires_when_the_stream_limit_is_reached() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let streams = Streams::new(2);
     let batons = [(); 2].map(|()| {
         let mut session = database.session();
@@ -160,7 +160,7 @@ fn transaction_expires_when_the_stream_limit_is_reached() {
 
 #[test]
 fn write_transaction_expires_after_the_configured_idle_time() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let streams = Streams::new(2);
     let minute = Duration::from_secs(60);
     for (write_timeout, idle_seconds, survives) in [
@@ -184,7 +184,7 @@ fn write_transaction_expires_after_the_configured_idle_time() {
 
 #[test]
 fn stream_keeps_its_settings_between_requests() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let streams = Streams::new(1);
     for (name, own, usual) in [
         ("foreign_keys", "OFF", "ON"),
@@ -210,7 +210,7 @@ fn stream_keeps_its_settings_between_requests() {
 
 #[test]
 fn unknown_read_consistency_is_rejected() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     for (values, status) in [
         (&["stale"][..], 200),
         (&["strong"], 400),
@@ -230,7 +230,7 @@ fn unknown_read_consistency_is_rejected() {
 fn backup_limit_does_not_block_the_operator() {
     let operator = "the-token-of-the-operator";
     let tenant = "the-token-of-the-tenant";
-    let database = Database::with(ApiOptions {
+    let database = TestDatabase::with(ApiOptions {
         tokens: vec![operator.to_owned()],
         ..ApiOptions::default()
     });

@@ -10,13 +10,13 @@ use tempfile::NamedTempFile;
 
 use crate::files::pages::{LOCK_PAGE, PAGE_BYTES, Page};
 use crate::files::view::plain;
+use crate::fixtures::{TestDatabase, code, send_request};
 use crate::http::file::receive;
 use crate::http::upload::replace;
 use crate::state::tests::dump;
 use crate::statements::client::Caller;
 use crate::statements::hrana::Statements;
 use crate::statements::replacement::check_room;
-use crate::statements::session_tests::{Database, code, send_request};
 
 /// An open plain SQLite file.
 struct Plain {
@@ -67,7 +67,7 @@ impl Plain {
     }
 }
 
-impl Database {
+impl TestDatabase {
     fn upload(&self, file: Vec<u8>) {
         let (status, answer) = self.send("PUT", "/file", file);
         assert_eq!(status, 204, "{answer:?}");
@@ -91,7 +91,7 @@ fn insert(rows: u32, bytes: u32) -> String {
 
 #[test]
 fn backup_with_auto_vacuum_can_be_restored() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let fill = insert(200, 250);
     database.upload(Plain::with(&format!("PRAGMA auto_vacuum = full; {TABLE}; {fill}")).bytes());
     let deleted = code(&mut database.session(), "DELETE FROM t WHERE rowid > 50");
@@ -103,7 +103,7 @@ fn backup_with_auto_vacuum_can_be_restored() {
 
 #[test]
 fn upload_can_change_the_text_encoding() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     for encoding in ["UTF-16le", "UTF-16be", "UTF-8"] {
         let mut old = database.session();
         assert_eq!(code(&mut old, "SELECT count(*) FROM t"), None);
@@ -116,7 +116,7 @@ fn upload_can_change_the_text_encoding() {
 
 #[test]
 fn open_connection_sees_the_uploaded_schema() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     // Both files have the same schema cookie, but `t` has a different root page.
     database.upload(Plain::with("CREATE TABLE t (x); CREATE TABLE u (x)").bytes());
     let client = database.client();
@@ -131,7 +131,7 @@ fn open_connection_sees_the_uploaded_schema() {
 
 #[test]
 fn unusable_file_changes_nothing() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let before = database.backup();
     let right = Plain::with(&format!("{TABLE}; {}", insert(50, 250))).bytes();
     let with = |offset: usize, byte| {
@@ -154,7 +154,7 @@ fn unusable_file_changes_nothing() {
 
 #[test]
 fn non_unicode_schema_is_rejected() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     for table in ["t (x MARK)", "t (MARK)", "MARK (x)"] {
         let mut file = Plain::with(&format!("CREATE TABLE {table}")).bytes();
         while let Some(at) = file.windows(4).position(|window| window == b"MARK") {
@@ -167,7 +167,7 @@ fn non_unicode_schema_is_rejected() {
 
 #[test]
 fn schema_cannot_call_denied_functions() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let import = |schema| database.send("PUT", "/file", Plain::with(schema).bytes()).0;
     assert_eq!(import("CREATE TABLE t (x CHECK (rtreedepth(x) = 0))"), 400);
     // Clients can create this table too, so a backup may contain it.
@@ -180,7 +180,7 @@ fn schema_cannot_call_denied_functions() {
 
 #[test]
 fn infinite_file_check_stops_when_the_client_disconnects() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     // SQLite compares the index of `f` with all rows of the view.
     let endless = Plain::with(
         "CREATE VIEW v AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i AS rowid, '' AS x FROM n;
@@ -262,7 +262,7 @@ fn random_files_are_uploaded_written_and_restored() {
     let seeds =
         std::env::var("SEEDS").map_or(25, |count| count.parse().expect("SEEDS should be a number"));
     // Reuse the database, so that each uploaded file replaces a file with different properties.
-    let database = Database::new();
+    let database = TestDatabase::new();
     for seed in 0..seeds {
         let chance = &mut StdRng::seed_from_u64(seed);
         let mut file = random_file(chance);

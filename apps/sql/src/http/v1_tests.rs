@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
+use crate::fixtures::TestDatabase;
 use crate::http::api::ApiOptions;
-use crate::statements::session_tests::Database;
 
-fn post(database: &Database, path: &str, body: Value) -> (u16, Value) {
+fn post(database: &TestDatabase, path: &str, body: Value) -> (u16, Value) {
     let (status, body) = database.send("POST", path, body.to_string());
     (status, serde_json::from_slice(&body).unwrap())
 }
@@ -16,7 +16,7 @@ fn statement(sql: &str) -> Value {
 
 #[test]
 fn execute_returns_a_result_or_an_error_status() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let execute = |body| post(&database, "/dev/default/v1/execute", body);
     let (status, body) = execute(statement("INSERT INTO t VALUES (5)"));
     assert_eq!(status, 200);
@@ -31,7 +31,7 @@ fn execute_returns_a_result_or_an_error_status() {
 
 #[test]
 fn batch_leaves_no_transaction_open() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let steps = ["INSERT INTO t VALUES (1)", "BEGIN", "DELETE FROM t", "?"].map(statement);
     let (status, body) = post(
         &database,
@@ -47,7 +47,7 @@ fn batch_leaves_no_transaction_open() {
 
 #[test]
 fn token_is_required() {
-    let database = Database::with(ApiOptions {
+    let database = TestDatabase::with(ApiOptions {
         tokens: vec!["the-token-of-the-operator".to_owned()],
         ..ApiOptions::default()
     });

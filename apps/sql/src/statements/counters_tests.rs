@@ -2,11 +2,11 @@
 
 use rusqlite::Connection;
 
-use crate::statements::session_tests::{Database, send_request};
+use crate::fixtures::{TestDatabase, send_request};
 
 #[test]
 fn counters_match_sqlite_after_full_text_writes() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let oracle = Connection::open_in_memory().unwrap();
     let mut session = database.session();
     let create = "CREATE TABLE notes (body)";
@@ -42,7 +42,7 @@ fn counters_match_sqlite_after_full_text_writes() {
 
 #[test]
 fn state_of_an_earlier_request_is_an_error() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     database.call(&[
         "CREATE VIEW v AS SELECT changes()",
         "CREATE TABLE u (x)",
@@ -70,7 +70,7 @@ fn state_of_an_earlier_request_is_an_error() {
 
 #[test]
 fn state_of_the_same_request_is_available() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     database.call(&[
         "CREATE TABLE source (x)",
         "CREATE TRIGGER upsert AFTER INSERT ON source BEGIN

@@ -1,11 +1,11 @@
 //! Tests of the SQL functions that a default SQLite build lacks.
 
+use crate::fixtures::{TestDatabase, code, send_request};
 use crate::statements::hrana::Statements;
-use crate::statements::session_tests::{Database, code, send_request};
 
 #[test]
 fn math_functions_and_regexp_are_available() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     for condition in [
         "sqrt(4) + floor(1.5) + pow(2, 3) = 11",
         "'abc' REGEXP 'b' AND 'abc' NOT REGEXP 'B'",
@@ -21,7 +21,7 @@ fn math_functions_and_regexp_are_available() {
 
 #[test]
 fn invalid_and_oversized_patterns_are_rejected() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     for pattern in ["(", "(a{200}){200}", &"a".repeat(5_001), &"(a)".repeat(101)] {
         let result = send_request(
             &mut database.session(),
@@ -33,7 +33,7 @@ fn invalid_and_oversized_patterns_are_rejected() {
 
 #[test]
 fn series_has_the_documented_values() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     for (rest, values) in [
         ("(1, 6, 2)", &[1, 3, 5][..]),
         ("(1, 6, 2) ORDER BY value DESC", &[5, 3, 1]),
@@ -63,7 +63,7 @@ fn series_has_the_documented_values() {
 
 #[test]
 fn functions_work_in_an_imported_schema() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session();
     let schema = "CREATE TABLE u (a CHECK (a REGEXP '^[0-9]$'), b INTEGER AS (sqrt(a)));
         CREATE INDEX i ON u (a REGEXP '4'); INSERT INTO u VALUES (4);

@@ -31,7 +31,7 @@ mod script;
 mod series;
 pub mod session;
 #[cfg(test)]
-pub mod session_tests;
+mod session_tests;
 mod shared;
 pub mod statistics;
 pub mod streams;

@@ -1,11 +1,11 @@
 //! Tests that a name in double quotes is never read as a string.
 
+use crate::fixtures::{TestDatabase, code};
 use crate::statements::hrana::Statements;
-use crate::statements::session_tests::{Database, code};
 
 #[test]
 fn unknown_quoted_column_is_rejected() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     database.call(&["INSERT INTO t VALUES (1)"]);
     for sql in [
         r#"SELECT "typo" FROM t"#,
@@ -23,7 +23,7 @@ fn unknown_quoted_column_is_rejected() {
 
 #[test]
 fn existing_schema_with_double_quoted_strings_is_usable() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let file = tempfile::NamedTempFile::new().unwrap();
     let schema = r#"CREATE TABLE t (x CHECK (x <> "bad"), y DEFAULT "none");
         CREATE INDEX i ON t (x) WHERE y = "none";

@@ -168,11 +168,11 @@ mod tests {
     use std::thread;
 
     use super::*;
-    use crate::statements::session_tests;
+    use crate::fixtures::TestDatabase;
 
     #[test]
     fn wait_for_an_unknown_outcome_ends_with_the_state_machine() {
-        let cluster = session_tests::Database::new();
+        let cluster = TestDatabase::new();
         let service = Arc::clone(&cluster.service);
         let database = cluster.default();
         service.replica.stop().wait().unwrap();

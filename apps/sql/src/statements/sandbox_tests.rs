@@ -5,10 +5,10 @@ use std::time::Duration;
 use rusqlite::Connection;
 use serde_json::{Value, json};
 
+use crate::fixtures::{TestDatabase, code, send_request};
 use crate::statements::hrana::Statements;
-use crate::statements::session_tests::{Database, code, send_request};
 
-impl Database {
+impl TestDatabase {
     /// Runs a statement with one bound string, and returns its error code.
     fn code_with(&self, sql: &str, text: &str) -> Value {
         let statement = json!({ "sql": sql, "args": [{ "type": "text", "value": text }] });
@@ -21,7 +21,7 @@ impl Database {
 
 #[test]
 fn statements_cannot_access_function_pointers() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     for (sql, text) in [
         ("SELECT fts3_tokenizer(?)", "simple"),
         ("SELECT FTS3_Tokenizer('mine', ?)", "AAAAAAAA"),
@@ -45,7 +45,7 @@ fn direct_only_functions_are_denied() {
     let functions = list.query_map([DIRECT_ONLY], |row| <(String, u8)>::try_from(row));
     let functions = Vec::from_iter(functions.expect("query should succeed").flatten());
     assert!(!functions.is_empty());
-    let database = Database::new();
+    let database = TestDatabase::new();
     for (name, count) in functions {
         let sql = format!("SELECT {name}({})", vec!["1"; count.into()].join(", "));
         let rejected = code(&mut database.session(), &sql);
@@ -57,7 +57,7 @@ fn direct_only_functions_are_denied() {
 
 #[test]
 fn statements_cannot_open_other_files() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let dir = tempfile::tempdir().expect("temp dir should be created");
     let file = format!("file:{}/other?mode=rwc", dir.path().display());
     for sql in ["ATTACH ? AS other", "ATTACH ? || '' AS other", "DETACH ?"] {
@@ -75,7 +75,7 @@ fn statements_cannot_open_other_files() {
 
 #[test]
 fn statements_cannot_write_pages_or_the_schema_directly() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     for sql in [
         "UPDATE sqlite_dbpage SET data = zeroblob(4096) WHERE pgno = 2",
         "CREATE VIRTUAL TABLE pages USING sqlite_dbpage",
@@ -88,7 +88,7 @@ fn statements_cannot_write_pages_or_the_schema_directly() {
 
 #[test]
 fn recursive_rtreecheck_does_not_overflow_the_stack() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session();
     let views = "CREATE TABLE r_rowid (a, b); CREATE VIEW r AS SELECT rtreecheck('r'), 1, 2;
          CREATE VIEW r_node AS SELECT 1 AS nodeno, rtreecheck('r') AS data";
@@ -98,7 +98,7 @@ fn recursive_rtreecheck_does_not_overflow_the_stack() {
 
 #[test]
 fn long_wildcard_pattern_does_not_overflow_the_stack() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session();
     for (operator, part) in [("LIKE", "%a"), ("GLOB", "*a")] {
         let sql = |count| {
@@ -115,7 +115,7 @@ fn long_wildcard_pattern_does_not_overflow_the_stack() {
 
 #[test]
 fn full_text_search_works_in_views_and_triggers() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session();
     for module in ["fts4", "FTS5"] {
         let made = client.execute_all(&format!(
@@ -134,7 +134,7 @@ fn full_text_search_works_in_views_and_triggers() {
 
 #[test]
 fn only_the_first_statement_is_prepared() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     database.call(&["CREATE TABLE c (x CHECK (x > 0))"]);
     for sql in [
         &"END;".repeat(100_000),
@@ -150,7 +150,7 @@ fn only_the_first_statement_is_prepared() {
 /// other databases too.
 #[test]
 fn write_lock_requires_a_turn() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session();
     let fill = "CREATE VIRTUAL TABLE f USING fts4(x); INSERT INTO f VALUES ('a'); INSERT INTO f VALUES ('b');
          CREATE INDEX i ON t (x); INSERT INTO t VALUES (1)";

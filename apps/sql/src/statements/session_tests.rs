@@ -1,210 +1,21 @@
 //! Tests of sessions and failed transactions on a single-replica cluster.
 
 use std::os::unix::fs::FileExt;
-use std::path::Path;
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use apps_common::ReplicaOptions;
-use axum::Router;
-use axum::body::{Body, Bytes, to_bytes};
-use axum::extract::Request;
-use clap::{Args, FromArgMatches};
-use littleraft_test_support::free_address;
 use rusqlite::Connection;
-use serde_json::{Value, json};
-use tempfile::TempDir;
-use tokio::runtime::Runtime;
-use tower::ServiceExt;
 
 use crate::failure::Failure;
-use crate::files::database;
-use crate::files::open::OpenFile;
-use crate::http::{Api, ApiOptions};
-use crate::service::Service;
-use crate::state::catalog::DEFAULT;
-use crate::state::command::{Action, Command};
-use crate::state::tests::small;
-use crate::statements::change::{begin, take};
-use crate::statements::client::Client;
+use crate::fixtures::{TestDatabase, code, send_request};
 use crate::statements::hrana::Statements;
-use crate::statements::session::{Freshness, Session};
+use crate::statements::session::Freshness;
 use crate::statements::streams::Streams;
-use crate::statements::temp_files::TempBudget;
-
-/// A single-replica cluster with the table `t (x)`.
-pub struct Database {
-    pub service: Arc<Service>,
-    pub pages: Router,
-    pub runtime: Runtime,
-    _dir: TempDir,
-}
-
-/// Returns the options for a single-replica cluster.
-pub fn options_in(dir: &Path) -> ReplicaOptions {
-    let members = format!("--members=1={}", free_address());
-    let data_dir = format!("--data-dir={}", dir.display());
-    parse(&["--listen=127.0.0.1:0", &members, &data_dir])
-}
-
-pub fn parse<T: Args + FromArgMatches>(flags: &[&str]) -> T {
-    let command = T::augment_args(clap::Command::new("sql").no_binary_name(true));
-    T::from_arg_matches(&command.get_matches_from(flags)).expect("flags should be valid")
-}
-
-impl Database {
-    pub fn new() -> Self {
-        Self::with(ApiOptions::default())
-    }
-
-    pub fn with(api: ApiOptions) -> Self {
-        let policy = Action::InitializePolicy(!api.tokens.is_empty());
-        let dir = tempfile::tempdir().expect("temp dir should be created");
-        let runtime = Runtime::new().expect("runtime should start");
-        let options = options_in(dir.path());
-        let started = runtime.block_on(async { Service::start(&options) });
-        let service = started.expect("replica should start");
-        let database = Self {
-            pages: runtime.block_on(async { Api::new(Arc::clone(&service), api).pages() }),
-            service,
-            runtime,
-            _dir: dir,
-        };
-        // Wait until the replica has elected itself.
-        while database.service.catch_up().is_err() {}
-        let proposed = database.service.replica.propose(policy.into());
-        proposed.wait().expect("policy should be set");
-        send_request(&mut database.session(), "CREATE TABLE t (x)")
-            .expect("table should be created");
-        database
-    }
-
-    pub fn session(&self) -> Session {
-        self.session_with(Freshness::Unknown)
-    }
-
-    pub fn session_with(&self, freshness: Freshness) -> Session {
-        Session::new(Arc::clone(&self.service), self.default(), freshness)
-            .expect("session should open")
-    }
-
-    pub fn default(&self) -> Arc<database::Database> {
-        self.service
-            .find(DEFAULT)
-            .expect("default database should exist")
-            .0
-    }
-
-    pub fn file(&self) -> Arc<OpenFile> {
-        self.default()
-            .open_verified()
-            .expect("database should be intact")
-    }
-
-    /// Returns the size of the main file, without the WAL.
-    pub fn file_bytes(&self) -> u64 {
-        self.file().stored.path.metadata().unwrap().len()
-    }
-
-    /// Exports the database and imports it again.
-    pub fn reimport(&self) {
-        let (_, backup) = self.send("GET", "/file", ());
-        assert_eq!(self.send("PUT", "/file", backup), (204, Bytes::new()));
-    }
-
-    pub fn client(&self) -> Client {
-        let path = &self.file().stored.path;
-        let budget = TempBudget::new(path, &Arc::default());
-        Client::open(path, 0, budget).expect("connection should open")
-    }
-
-    /// Returns the command that would replicate a statement's changes.
-    pub fn command(&self, sql: &str) -> Command {
-        let client = self.client();
-        let file = self.file();
-        let client = client.connection.lock();
-        let before = begin(&client, 100).expect("write transaction should begin");
-        client.execute_batch(sql).expect(sql);
-        let (base, pages) = take(&client, &file.frames, before).expect("pages should be captured");
-        let change = file
-            .compare(base, pages)
-            .expect("database should be intact");
-        small(change.expect("statement should change a page")).into()
-    }
-
-    pub fn rows(&self) -> Vec<i64> {
-        send_request(&mut self.session(), "SELECT x FROM t ORDER BY x")
-            .expect("query should succeed")
-    }
-
-    /// Sends a request and returns the response status and body.
-    pub fn send(&self, method: &str, path: &str, body: impl Into<Body>) -> (u16, Bytes) {
-        let request = Request::builder().method(method).uri(path);
-        self.answer(request.body(body.into()).expect("request should be valid"))
-    }
-
-    pub fn answer(&self, request: Request) -> (u16, Bytes) {
-        self.runtime.block_on(async {
-            let answer = self
-                .pages
-                .clone()
-                .oneshot(request)
-                .await
-                .expect("router should be infallible");
-            let status = answer.status().as_u16();
-            let body = to_bytes(answer.into_body(), usize::MAX).await;
-            (status, body.expect("body should be readable"))
-        })
-    }
-
-    /// Sends statements in one pipeline, and returns the result or error of each.
-    pub fn call(&self, statements: &[&str]) -> Vec<Value> {
-        self.call_at("", statements)
-    }
-
-    pub fn call_at(&self, path: &str, statements: &[&str]) -> Vec<Value> {
-        let path = format!("{path}/v2/pipeline");
-        let (_, answer) = self.send("POST", &path, pipeline(statements));
-        let answer: Value = serde_json::from_slice(&answer).expect("response should be JSON");
-        let results = answer["results"]
-            .as_array()
-            .expect("response should have results");
-        let inner = |result: &Value| {
-            result
-                .get("error")
-                .unwrap_or(&result["response"]["result"])
-                .clone()
-        };
-        results.iter().map(inner).collect()
-    }
-}
-
-/// Returns a pipeline body with these statements.
-pub fn pipeline(statements: &[&str]) -> String {
-    let execute = |sql| json!({ "type": "execute", "stmt": { "sql": sql } });
-    json!({ "requests": Vec::from_iter(statements.iter().map(execute)) }).to_string()
-}
-
-/// Runs a statement and returns its first column.
-pub fn send_request(session: &mut Session, sql: &str) -> Result<Vec<i64>, Failure> {
-    session.execute(sql, &mut |prepared| {
-        let mut rows = Vec::new();
-        let mut found = prepared.statement.raw_query();
-        while let Some(row) = found.next()? {
-            rows.push(row.get(0)?);
-        }
-        Ok(rows)
-    })
-}
-
-pub fn code(session: &mut Session, sql: &str) -> Option<&'static str> {
-    send_request(session, sql).err().map(|failure| failure.code)
-}
 
 #[test]
 fn rolled_back_transaction_does_not_continue() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session();
     for sql in ["BEGIN", "INSERT INTO t VALUES (1)"] {
         assert_eq!(code(&mut client, sql), None);
@@ -221,7 +32,7 @@ fn rolled_back_transaction_does_not_continue() {
 
 #[test]
 fn write_after_an_outdated_read_is_rejected() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session();
     assert_eq!(code(&mut client, "BEGIN"), None);
     assert_eq!(
@@ -242,7 +53,7 @@ fn write_after_an_outdated_read_is_rejected() {
 
 #[test]
 fn deferred_foreign_keys_are_checked_at_commit() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session();
     let create = "CREATE TABLE r (t REFERENCES k (id) DEFERRABLE INITIALLY DEFERRED)";
     for sql in [
@@ -272,7 +83,7 @@ fn deferred_foreign_keys_are_checked_at_commit() {
 
 #[test]
 fn autocommit_statement_is_atomic() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session();
     // This fails at the third row.
     let failing =
@@ -284,7 +95,7 @@ fn autocommit_statement_is_atomic() {
 
 #[test]
 fn stale_read_request_cannot_write() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session_with(Freshness::Stale);
     assert_eq!(
         send_request(&mut client, "SELECT count(*) FROM t"),
@@ -297,7 +108,7 @@ fn stale_read_request_cannot_write() {
 
 #[test]
 fn each_migration_statement_sees_the_previous_schema() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session();
     for migration in [
         "ALTER TABLE t ADD COLUMN y; INSERT INTO t VALUES (1, 2)",
@@ -312,7 +123,7 @@ fn each_migration_statement_sees_the_previous_schema() {
 
 #[test]
 fn results_use_the_latest_schema() {
-    let results = Database::new().call(&[
+    let results = TestDatabase::new().call(&[
         "ALTER TABLE t ADD COLUMN y",
         "SELECT * FROM t",
         "CREATE INDEX i ON t (y)",
@@ -324,7 +135,7 @@ fn results_use_the_latest_schema() {
 
 #[test]
 fn transaction_sees_schema_changes_before_its_first_read() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session();
     let mut other = database.session();
     assert_eq!(client.execute_all("SELECT * FROM t; BEGIN"), Ok(()));
@@ -340,7 +151,7 @@ fn transaction_sees_schema_changes_before_its_first_read() {
 
 #[test]
 fn read_waits_for_a_committed_but_unapplied_table() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let service = &database.service;
     // A leader performs one read barrier before it serves its first request.
     database.call(&["SELECT 1"]);
@@ -381,7 +192,7 @@ fn read_waits_for_a_committed_but_unapplied_table() {
 
 #[test]
 fn failed_statement_keeps_the_same_rows_as_sqlite() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let plain = Connection::open_in_memory().expect("in-memory database should open");
     let mut client = database.session();
     for sql in [
@@ -410,7 +221,7 @@ fn failed_statement_keeps_the_same_rows_as_sqlite() {
 
 #[test]
 fn rolled_back_transaction_reports_busy_instead_of_a_missing_table() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session();
     assert_eq!(client.execute_all("BEGIN; CREATE TABLE n (x)"), Ok(()));
     client.abort_transaction();
@@ -420,7 +231,7 @@ fn rolled_back_transaction_reports_busy_instead_of_a_missing_table() {
 
 #[test]
 fn only_row_changes_are_counted() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     database.call(&[
         "CREATE TABLE n (x)",
         "CREATE VIEW v AS SELECT 1",
@@ -440,7 +251,7 @@ fn only_row_changes_are_counted() {
 
 #[test]
 fn temporary_objects_are_denied() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     for sql in [
         "CREATE TEMP TABLE n (x)",
         "CREATE TEMP VIEW v AS SELECT 1",
@@ -458,7 +269,7 @@ fn temporary_objects_are_denied() {
 
 #[test]
 fn explained_statement_is_not_executed() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let results = database.call(&[
         "EXPLAIN BEGIN IMMEDIATE",
         "INSERT INTO t VALUES (1)",
@@ -483,7 +294,7 @@ fn explained_statement_is_not_executed() {
 
 #[test]
 fn runtime_corruption_is_reported_as_database_corrupt() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let path = &database.file().stored.path;
     let other = Connection::open(path).expect("connection should open");
     other
@@ -498,7 +309,7 @@ fn runtime_corruption_is_reported_as_database_corrupt() {
 
 #[test]
 fn idle_transaction_does_not_survive_its_state_machine() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let streams = Streams::new(10);
     let mut session = database.session();
     send_request(&mut session, "BEGIN").unwrap();
@@ -514,7 +325,7 @@ fn idle_transaction_does_not_survive_its_state_machine() {
 
 #[test]
 fn failed_statement_leaves_no_snapshot_behind() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut session = database.session();
     let mut other = database.session();
     let create =
@@ -536,7 +347,7 @@ fn failed_statement_leaves_no_snapshot_behind() {
 
 #[test]
 fn every_committed_state_can_be_imported() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let script = "CREATE TABLE c (x CHECK (x > 0)); PRAGMA ignore_check_constraints = ON;
         INSERT INTO c VALUES (0); INSERT INTO t VALUES (1);
         CREATE VIRTUAL TABLE f USING fts4(x, content=t)";

@@ -184,11 +184,11 @@ unsafe extern "C" fn close(file: *mut sqlite3_file) -> c_int {
 
 #[cfg(test)]
 mod tests {
-    use crate::statements::session_tests::{Database, code};
+    use crate::fixtures::{TestDatabase, code};
 
     #[test]
     fn journals_of_nested_savepoints_are_limited() {
-        let database = Database::new();
+        let database = TestDatabase::new();
         let mut session = database.session();
         let fill = "INSERT INTO t SELECT zeroblob(1000) FROM generate_series(1, 4000)";
         assert_eq!(
@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn temporary_files_are_limited_and_released() {
-        let database = Database::new();
+        let database = TestDatabase::new();
         let mut session = database.session();
         let rows = "SELECT zeroblob(100000) || value AS b FROM generate_series(1, COUNT)";
         for query in [

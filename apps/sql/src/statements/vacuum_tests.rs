@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::files::pages::PAGE_BYTES;
+use crate::fixtures::{TestDatabase, code, send_request};
 use crate::statements::hrana::Statements;
 use crate::statements::session::Freshness;
-use crate::statements::session_tests::{Database, code, send_request};
 use crate::statements::vacuum;
 
 const FILL: &str = "INSERT INTO t SELECT randomblob(3000) FROM generate_series(1, 100)";
 
 #[test]
 fn vacuum_shrinks_the_file_and_keeps_row_ids() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session();
     for _ in 0..2 {
         let script = format!("{FILL};; /* compact */ vacuum main; DELETE FROM t WHERE rowid != 70");
@@ -32,7 +32,7 @@ fn vacuum_shrinks_the_file_and_keeps_row_ids() {
 
 #[test]
 fn reader_keeps_its_snapshot_during_vacuum() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut reader = database.session();
     assert_eq!(
         reader.execute_all(&format!("{FILL}; BEGIN; SELECT 1 FROM t LIMIT 1")),
@@ -52,7 +52,7 @@ fn reader_keeps_its_snapshot_during_vacuum() {
 
 #[test]
 fn vacuum_is_rejected_in_transactions_and_stale_reads() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let failure = database.session().execute_all("BEGIN; VACUUM").unwrap_err();
     assert!(
         failure.message.contains("within a transaction"),
@@ -64,7 +64,7 @@ fn vacuum_is_rejected_in_transactions_and_stale_reads() {
 
 #[test]
 fn vacuum_respects_the_statement_timeout() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     assert_eq!(code(&mut database.session(), FILL), None);
     let hooks = Arc::clone(&database.client().watched);
     hooks.set_interrupt(None, Duration::ZERO);
@@ -74,7 +74,7 @@ fn vacuum_respects_the_statement_timeout() {
 
 #[test]
 fn vacuum_does_not_replicate_corruption() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut client = database.session();
     let script = format!("{FILL}; DELETE FROM t; INSERT INTO t VALUES ('intact'); VACUUM");
     assert_eq!(client.execute_all(&script), Ok(()));

@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use rusqlite::types::Value;
 use serde_json::json;
 
-use crate::statements::session_tests::{Database, pipeline};
+use crate::fixtures::{TestDatabase, pipeline};
 
 const ENDPOINTS: [&str; 3] = ["/v2/pipeline", "/v3/pipeline", "/v3/cursor"];
 
@@ -52,7 +52,7 @@ fn encode(value: &Value) -> String {
 }
 
 /// Returns the response as text, so that the test does not depend on a JSON parser.
-fn execute(database: &Database, endpoint: &str, statement: &str) -> String {
+fn execute(database: &TestDatabase, endpoint: &str, statement: &str) -> String {
     let body = if endpoint.ends_with("cursor") {
         format!(r#"{{"batch":{{"steps":[{{"stmt":{statement}}}]}}}}"#)
     } else {
@@ -82,7 +82,7 @@ fn insert_statement(values: &[Value], is_named: bool) -> String {
     format!(r#"{{"sql":"INSERT INTO t VALUES {rows}","{field}":[{args}]}}"#)
 }
 
-fn stored_values(database: &Database) -> Vec<Value> {
+fn stored_values(database: &TestDatabase) -> Vec<Value> {
     let client = database.client();
     let connection = client.connection.lock();
     let mut select = connection.prepare("SELECT x FROM t").unwrap();
@@ -92,7 +92,7 @@ fn stored_values(database: &Database) -> Vec<Value> {
 
 #[test]
 fn values_round_trip_through_every_endpoint() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let mut rng = StdRng::seed_from_u64(1);
     for (endpoint, is_named) in ENDPOINTS
         .iter()
@@ -116,7 +116,7 @@ fn values_round_trip_through_every_endpoint() {
 
 #[test]
 fn infinite_reals_are_returned_as_numbers() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let decoy = r#"{"type":"float","value":null}"#;
     let sql = format!("SELECT '{decoy}', -1e999, NULL, 1e999");
     let expected = [
@@ -139,7 +139,7 @@ fn infinite_reals_are_returned_as_numbers() {
 
 #[test]
 fn blobs_may_contain_json_escapes() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let blob = r#"{"type":"blob","base64":"\/\u002B\u002f\u0041AA\u003d\u003D"}"#;
     let text = r#"{"type":"text","value":"\\/\\u002B\u0022\u005c"}"#;
     let statement = format!(r#"{{"sql":"SELECT hex(?), ?","args":[{blob},{text}]}}"#);
@@ -152,7 +152,7 @@ fn blobs_may_contain_json_escapes() {
 }
 
 /// Sends one request, and returns the values of its first row, or its error code.
-fn outcome(database: &Database, request: serde_json::Value) -> String {
+fn outcome(database: &TestDatabase, request: serde_json::Value) -> String {
     let body = json!({ "requests": [request] }).to_string();
     let (_, response) = database.send("POST", "/v2/pipeline", body);
     let response: serde_json::Value = serde_json::from_slice(&response).unwrap();
@@ -166,7 +166,7 @@ fn outcome(database: &Database, request: serde_json::Value) -> String {
 #[test]
 fn arguments_are_bound_as_in_sqld() {
     const INVALID: &str = "ARGS_INVALID";
-    let database = Database::new();
+    let database = TestDatabase::new();
     let value = |number: usize| json!({"type": "integer", "value": number.to_string()});
     // The values of both kinds of arguments count from 1.
     for (parameters, positional, names, expected) in [
@@ -197,7 +197,7 @@ fn arguments_are_bound_as_in_sqld() {
 
 #[test]
 fn parameter_in_a_script_is_rejected() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let request = json!({"type": "sequence", "sql": "INSERT INTO t VALUES (?)"});
     assert_eq!(outcome(&database, request), "ARGS_INVALID");
     assert_eq!(stored_values(&database), []);
@@ -205,7 +205,7 @@ fn parameter_in_a_script_is_rejected() {
 
 #[test]
 fn sql_with_a_nul_byte_is_rejected() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     database.call(&["INSERT INTO t VALUES (1)"]);
     for sql in ["DELETE FROM t\0 WHERE 0", "DELETE FROM t -- \0\n WHERE 0"] {
         for request in [

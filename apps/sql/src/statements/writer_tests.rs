@@ -6,12 +6,12 @@ use std::thread;
 
 use serde_json::{Value, json};
 
+use crate::fixtures::{TestDatabase, send_request};
 use crate::statements::queues::ClientQueues;
-use crate::statements::session_tests::{Database, send_request};
 
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
 
-impl Database {
+impl TestDatabase {
     /// Queues these requests for the writer in order. Returns their results and the number of log
     /// entries used.
     fn together(&self, calls: &[&[&str]]) -> (Vec<Vec<Value>>, u64) {
@@ -55,7 +55,7 @@ fn codes(calls: &[Vec<Value>]) -> Vec<Option<&str>> {
 
 #[test]
 fn queued_calls_share_an_entry() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     database.call(&["CREATE UNIQUE INDEX i ON t (x)"]);
     // The writer adds requests to a transaction only for a short time, which a single preemption
     // can exceed.
@@ -63,7 +63,7 @@ fn queued_calls_share_an_entry() {
 }
 
 /// Queues three requests that write rows and one that has no effect, and checks their results.
-fn entries_for_three_writes(database: &Database) -> u64 {
+fn entries_for_three_writes(database: &TestDatabase) -> u64 {
     database.call(&["DELETE FROM t"]);
     let (results, entries) = database.together(&[
         &["INSERT INTO t VALUES (1)"],
@@ -84,7 +84,7 @@ fn entries_for_three_writes(database: &Database) -> u64 {
 
 #[test]
 fn rollback_does_not_affect_other_calls() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     database.call(&["CREATE TABLE s (x INTEGER) STRICT"]);
     let (results, _) = database.together(&[
         &["INSERT INTO t VALUES (1)"],
@@ -112,7 +112,7 @@ fn rollback_does_not_affect_other_calls() {
 
 #[test]
 fn foreign_key_is_not_satisfied_by_another_client() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     database.call(&[
         "CREATE TABLE parent (id INTEGER PRIMARY KEY)",
         "CREATE TABLE child (id REFERENCES parent (id) DEFERRABLE INITIALLY DEFERRED)",
@@ -139,7 +139,7 @@ fn foreign_key_is_not_satisfied_by_another_client() {
 
 #[test]
 fn full_rollback_loses_only_its_own_rows() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     database.call(&[
         "CREATE UNIQUE INDEX i ON t (x)",
         "CREATE TRIGGER g AFTER INSERT ON t WHEN new.x = 13 BEGIN SELECT RAISE(ROLLBACK, 'no'); END",
@@ -158,7 +158,7 @@ fn full_rollback_loses_only_its_own_rows() {
 
 #[test]
 fn row_ids_and_change_counts_are_isolated() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     database.call(&["CREATE UNIQUE INDEX i ON t (x)"]);
     let (results, _) = database.together(&[
         &["INSERT INTO t VALUES (1), (2)"],
@@ -176,7 +176,7 @@ fn row_ids_and_change_counts_are_isolated() {
 
 #[test]
 fn connection_settings_are_isolated() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let like = "INSERT INTO t VALUES ('a' LIKE 'A')";
     database.together(&[&[like], &["PRAGMA case_sensitive_like = ON", like], &[like]]);
     assert_eq!(database.rows(), [0, 1, 1]);
@@ -186,7 +186,7 @@ fn connection_settings_are_isolated() {
 
 #[test]
 fn slow_statement_runs_alone_until_its_timeout() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let config = json!({ "statement_timeout_ms": 1_000 }).to_string();
     assert_eq!(
         database
@@ -213,7 +213,7 @@ fn slow_statement_runs_alone_until_its_timeout() {
 
 #[test]
 fn statement_cache_is_invalidated_by_schema_changes() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let insert: &[&str] = &["INSERT INTO t (x) VALUES (0)"];
     database.together(&[insert, insert, insert]);
     for _ in 0..3 {
@@ -235,7 +235,7 @@ fn statement_cache_is_invalidated_by_schema_changes() {
 
 #[test]
 fn no_op_write_sees_the_latest_state() {
-    let database = Database::new();
+    let database = TestDatabase::new();
     let service = &database.service;
     // A leader performs one read barrier before it serves its first request.
     database.call(&["SELECT 1"]);

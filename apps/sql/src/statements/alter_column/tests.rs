@@ -1,11 +1,11 @@
 //! Tests of libSQL's `ALTER COLUMN`.
 
+use crate::fixtures::{TestDatabase, code, send_request};
 use crate::statements::alter_column::AlterColumn;
 use crate::statements::hrana::Statements;
-use crate::statements::session_tests::{Database, code, send_request};
 
-fn database_with(script: &str) -> Database {
-    let database = Database::new();
+fn database_with(script: &str) -> TestDatabase {
+    let database = TestDatabase::new();
     assert_eq!(database.session().execute_all(script), Ok(()));
     let check = "SELECT integrity_check = 'ok' FROM pragma_integrity_check";
     assert_eq!(send_request(&mut database.session(), check), Ok(vec![1]));
