@@ -1,26 +1,19 @@
 //! Tests of hosts whose date differs from cluster time or from the date of other hosts.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use littleraft::transport::MemoryCluster;
-use tokio::time::timeout;
+use littleraft_test_support::eventually_async;
 
 use crate::fixtures::{Client, line};
 use crate::logs::HOUR;
 
 const MONTH: u64 = 30 * 24 * HOUR;
 
-/// Retries `attempt` until it succeeds, because a busy host can cause elections.
-async fn eventually(mut attempt: impl AsyncFnMut() -> bool) {
-    let retries = async { while !attempt().await {} };
-    timeout(Duration::from_secs(180), retries).await.unwrap();
-}
-
 /// Pushes a line that is large enough to become a chunk.
 async fn push_chunk(client: &Client) {
     let body = line("shop", client.service.time(), &"x".repeat(70_000));
-    eventually(async || client.push(&body).await.0 == 204).await;
+    client.push_until_accepted(&body).await;
 }
 
 /// Sets the date of a replica that started without lines, and lets it report that date. Returns the
@@ -28,7 +21,7 @@ async fn push_chunk(client: &Client) {
 async fn report(client: &Client, offset: u64) -> u64 {
     client.clock_offset.store(offset, Ordering::Relaxed);
     let service = &client.service;
-    eventually(async || service.report_date(&mut Some((0, None))).await.is_ok()).await;
+    eventually_async(async || service.report_date(&mut Some((0, None))).await).await;
     stored_lines(client).await
 }
 
@@ -61,9 +54,12 @@ async fn lines_are_deleted_only_by_the_date_of_a_majority() {
         assert_eq!(report(client, MONTH).await, 1);
         assert_eq!(report(client, 0).await, 1);
     }
-    eventually(async || {
+    eventually_async(async || {
         report(&clients[0], MONTH).await;
-        report(&clients[1], MONTH).await == 0
+        match report(&clients[1], MONTH).await {
+            0 => Ok(()),
+            count => Err(format!("{count} lines remain")),
+        }
     })
     .await;
 }

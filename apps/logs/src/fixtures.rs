@@ -13,6 +13,7 @@ use axum::http::{Request, StatusCode};
 use littleraft::Replica;
 use littleraft::disk::MemoryDisk;
 use littleraft::transport::MemoryCluster;
+use littleraft_test_support::eventually_async;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -112,6 +113,15 @@ impl Client {
         let headers = [("content-type", "application/json")];
         self.post("push", &headers, body.to_string().as_bytes())
             .await
+    }
+
+    /// Repeats a push until it is accepted, because a busy host can cause elections.
+    pub async fn push_until_accepted(&self, body: &Value) {
+        eventually_async(async || match self.push(body).await {
+            (StatusCode::NO_CONTENT, _) => Ok(()),
+            (_, error) => Err(error),
+        })
+        .await;
     }
 
     pub async fn get(&self, path: &str) -> Value {

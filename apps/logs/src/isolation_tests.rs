@@ -7,6 +7,7 @@ use axum::http::Request;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use littleraft::transport::MemoryCluster;
+use littleraft_test_support::eventually_async;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
@@ -23,7 +24,7 @@ async fn isolate_with_tail() -> Option<(Client, Tail)> {
     let cluster = MemoryCluster::new();
     let [client, _peer] = [1, 2].map(|id| Client::member(&cluster, id, 2, None));
     let body = line("shop", client.service.time(), "x");
-    while client.push(&body).await.0 != 204 {}
+    client.push_until_accepted(&body).await;
     let address = client.listen().await;
     let url = format!("ws://{address}/loki/api/v1/tail?query=%7B%7D");
     let (mut socket, _) = connect_async(url).await.ok()?;
@@ -37,13 +38,7 @@ async fn isolate_with_tail() -> Option<(Client, Tail)> {
 
 #[tokio::test]
 async fn isolated_replica_fails_all_waiting_clients() {
-    let setup = async {
-        loop {
-            if let Some(isolated) = isolate_with_tail().await {
-                break isolated;
-            }
-        }
-    };
+    let setup = eventually_async(async || isolate_with_tail().await.ok_or("the host is busy"));
     let setup = timeout(Duration::from_secs(120), setup).await;
     let (client, mut socket) = setup.expect("tail should open");
     let body = line("shop", client.service.time(), "x");

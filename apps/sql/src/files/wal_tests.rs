@@ -1,8 +1,9 @@
 //! Tests that readers cannot make a database's WAL grow without limit.
 
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
 use std::{fs, thread};
+
+use littleraft_test_support::until;
 
 use crate::files::directory::aux_path;
 use crate::files::new_file::NewFile;
@@ -134,11 +135,10 @@ fn wal_shrinks_once_its_readers_are_gone() {
     assert!(wal_bytes(&database) > 8 << 20);
     drop(reader);
     // The background thread may be checkpointing concurrently.
-    let start = Instant::now();
-    while wal_bytes(&database) > 0 {
-        assert!(start.elapsed() < Duration::from_secs(60));
+    until("the WAL is empty", || {
         database.service.state().databases.shrink_wals();
-    }
+        wal_bytes(&database) == 0
+    });
 }
 
 #[test]

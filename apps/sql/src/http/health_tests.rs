@@ -1,10 +1,11 @@
 //! Tests that `/health` succeeds only if the replica can serve a request.
 
 use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
+use littleraft_test_support::until;
 use tokio::net::TcpListener;
 use tower::ServiceExt;
 
@@ -27,20 +28,15 @@ fn stall(service: &Service) -> impl Sized + use<> {
     (resume, read)
 }
 
-fn wait_until(condition: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < DEADLINE, "the condition was never met");
-    }
-}
-
 #[test]
 fn leader_with_a_stalled_state_machine_is_not_ready() {
     let database = TestDatabase::new();
     let stalled = stall(&database.service);
     assert_eq!(database.send("GET", "/health", "").0, 503);
     drop(stalled);
-    wait_until(|| database.send("GET", "/health", "").0 == 200);
+    until("the leader is ready", || {
+        database.send("GET", "/health", "").0 == 200
+    });
 }
 
 #[test]
@@ -61,11 +57,13 @@ fn follower_is_ready_only_if_it_can_forward_requests() {
             tokio::spawn(axum::serve(listener, router.clone()).into_future());
         }
     });
-    wait_until(|| pair.members.iter().all(|member| health(member) == 200));
+    until("both replicas are ready", || {
+        pair.members.iter().all(|member| health(member) == 200)
+    });
 
     // A follower that cannot apply entries, as on a full disk, still forwards requests.
     let _stalled = stall(&follower.service);
-    wait_until(|| health(follower) == 200);
+    until("the follower is ready", || health(follower) == 200);
     // The follower cannot authorize requests for a database whose creation it has not applied.
     let create = Action::Create("new".to_owned(), NewSettings::default());
     leader.service.dispatch(create.into(), None).unwrap();

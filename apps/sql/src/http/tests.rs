@@ -2,13 +2,13 @@
 
 use std::io::{self, Write};
 use std::net::TcpStream;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::request::Builder;
 use futures_util::{StreamExt, stream};
+use littleraft_test_support::until;
 use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -48,9 +48,7 @@ fn infinite_statement_stops_when_the_client_disconnects() {
     caller
         .write_all((head + &body).as_bytes())
         .expect("request should be sent");
-    while database.rows().is_empty() {
-        thread::yield_now();
-    }
+    until("the first row is inserted", || !database.rows().is_empty());
     drop(caller);
     // The infinite statement blocks other writers for as long as it runs.
     assert_eq!(

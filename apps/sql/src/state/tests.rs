@@ -9,6 +9,7 @@ use std::{fs, io};
 use apps_common::Restorable;
 use littleraft::Context;
 use littleraft::raw::{Bytes, DurableStateMachine, LibraryState, LogId, RawStateMachine};
+use littleraft_test_support::until;
 use parking_lot::Mutex;
 use rusqlite::Connection;
 use rusqlite::types::Value;
@@ -508,7 +509,7 @@ fn staged_change_can_be_retried_after_an_io_error() {
     assert!(replica.apply(&first));
 
     let database = replica.database(DEFAULT);
-    while !database.close_if_idle() {}
+    until("the database is closed", || database.close_if_idle());
     let path = replica.path(DEFAULT);
     let moved = replica.dir.path().join("moved");
     fs::rename(&path, &moved).unwrap();

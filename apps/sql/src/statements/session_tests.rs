@@ -5,6 +5,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
+use littleraft_test_support::until;
 use rusqlite::Connection;
 
 use crate::failure::Failure;
@@ -161,9 +162,10 @@ fn read_waits_for_a_committed_but_unapplied_table() {
     lock.execute_batch("BEGIN IMMEDIATE")
         .expect("write lock should be acquired");
     let _proposed = service.replica.propose(command);
-    while service.replica.status().committed <= service.replica.status().applied {
-        thread::yield_now();
-    }
+    until("the entry is committed", || {
+        let status = service.replica.status();
+        status.committed > status.applied
+    });
     let mut reader = database.session();
     let mut describer = database.session();
     let (answers, answered) = mpsc::channel();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
 
+use littleraft_test_support::until;
 use serde_json::{Value, json};
 
 use crate::fixtures::{TestDatabase, send_request};
@@ -26,9 +27,9 @@ impl TestDatabase {
             let mut clients = Vec::new();
             for call in calls {
                 clients.push(scope.spawn(|| self.call(call)));
-                while database.traffic.writes.count() < clients.len() {
-                    thread::yield_now();
-                }
+                until("the request is queued", || {
+                    database.traffic.writes.count() >= clients.len()
+                });
             }
             drop(turn);
             Vec::from_iter(
@@ -244,17 +245,16 @@ fn no_op_write_sees_the_latest_state() {
     let (hold, held) = std::sync::mpsc::channel::<()>();
     let _holding = service.replica.read_stale(move |_| held.recv());
     let _proposed = service.replica.propose(command);
-    while service.replica.status().committed <= service.replica.status().applied {
-        thread::yield_now();
-    }
+    until("the entry is committed", || {
+        let status = service.replica.status();
+        status.committed > status.applied
+    });
     let statistics = database.default().traffic.statistics.clone();
     let update = "UPDATE t SET x = 2";
     let before = statistics.count();
     thread::scope(|scope| {
         let call = scope.spawn(|| database.call(&[update]));
-        while statistics.count() == before {
-            thread::yield_now();
-        }
+        until("the statement has run", || statistics.count() > before);
         drop(hold);
         assert_eq!(
             call.join().expect("client thread should not panic")[0]["affected_row_count"],
