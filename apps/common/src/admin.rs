@@ -1,5 +1,5 @@
 //! The admin endpoint and the administrative commands of the apps, from `littleraft-admin`. The
-//! endpoint has a port of its own, because the client port of `jobs` does not serve HTTP.
+//! endpoint has its own port, because the client port of `jobs` does not serve HTTP.
 
 use std::error::Error;
 use std::io;
@@ -61,10 +61,12 @@ impl AdminOptions {
         } else if self.admin_token_file.is_none() {
             return Err("--listen-admin requires --admin-token-file or --peer-cert-file".into());
         }
-        let failed = |error: &dyn Error| format!("cannot listen on {address}: {error}");
-        let addresses = address.to_socket_addrs().map_err(|error| failed(&error))?;
+        let listen_error = |error: &dyn Error| format!("cannot listen on {address}: {error}");
+        let addresses = address
+            .to_socket_addrs()
+            .map_err(|error| listen_error(&error))?;
         let served = admin.serve(builder, &Vec::from_iter(addresses.map(dual_stack))[..]);
-        Ok(served.map_err(|error| failed(&error))?)
+        Ok(served.map_err(|error| listen_error(&error))?)
     }
 }
 

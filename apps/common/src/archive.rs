@@ -81,14 +81,14 @@ pub fn raise_log_retention(config: &mut Config) {
 /// Logs the archiver's messages and the library's warnings, such as a rejected peer, to standard
 /// error.
 pub fn init_logging() {
-    let lines = tracing_subscriber::fmt::layer().with_writer(stderr);
-    let lines = lines.with_ansi(false).without_time().with_target(false);
+    let layer = tracing_subscriber::fmt::layer().with_writer(stderr);
+    let layer = layer.with_ansi(false).without_time().with_target(false);
     let targets = Targets::new()
         .with_target("littleraft", Level::WARN)
         .with_target("littleraft_archive", Level::INFO);
     // This fails only if another replica in this process has already installed the subscriber.
     let _ = tracing_subscriber::registry()
-        .with(lines)
+        .with(layer)
         .with(targets)
         .try_init();
 }

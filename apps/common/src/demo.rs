@@ -43,9 +43,9 @@ impl DemoOptions {
         println!(
             "Kill any replica with `kill -9 PID`; it restarts automatically. Press Ctrl-C to stop."
         );
-        let program = env::current_exe()?;
+        let binary = env::current_exe()?;
         let replicas = [1, 2, 3].map(|id| {
-            let mut replica = Command::new(&program);
+            let mut replica = Command::new(&binary);
             // These variables may point to a real cluster or its archive.
             for name in environment::variables() {
                 replica.env_remove(name);
@@ -58,7 +58,7 @@ impl DemoOptions {
                 .arg(dir.join(id.to_string()))
                 .args(flags(&self.archive))
                 .stdin(Stdio::piped());
-            thread::spawn(move || keep_running(id, &listen, replica))
+            thread::spawn(move || supervise(id, &listen, replica))
         });
         for replica in replicas {
             replica
@@ -71,32 +71,32 @@ impl DemoOptions {
 
 /// Converts the archive options back to flags for `serve`.
 fn flags(archive: &WriteArgs) -> Vec<OsString> {
-    let time = |duration: Duration| Some(format!("{}ms", duration.as_millis()).into());
+    let millis = |duration: Duration| Some(format!("{}ms", duration.as_millis()).into());
     let values = [
         ("url", archive.archive_url.clone().map(Into::into)),
         ("key-file", archive.archive_key_file.clone().map(Into::into)),
-        ("max-lag", time(archive.archive_max_lag)),
-        ("snapshot-interval", time(archive.archive_snapshot_interval)),
-        ("retention", time(archive.archive_retention)),
+        ("max-lag", millis(archive.archive_max_lag)),
+        (
+            "snapshot-interval",
+            millis(archive.archive_snapshot_interval),
+        ),
+        ("retention", millis(archive.archive_retention)),
     ];
     let flag = |(name, value): (_, Option<_>)| Some([format!("--archive-{name}").into(), value?]);
     values.into_iter().filter_map(flag).flatten().collect()
 }
 
-fn keep_running(id: u16, listen: &str, mut replica: Command) -> io::Result<()> {
+fn supervise(id: u16, listen: &str, mut replica: Command) -> io::Result<()> {
     loop {
-        let mut running = replica.spawn()?;
-        println!(
-            "replica {id} is listening on {listen} (pid {})",
-            running.id()
-        );
+        let mut child = replica.spawn()?;
+        println!("replica {id} is listening on {listen} (pid {})", child.id());
         // `wait` would close the child's stdin, which would make the child exit.
-        let input = running.stdin.take();
-        let status = running.wait()?;
+        let input = child.stdin.take();
+        let status = child.wait()?;
         drop(input);
         println!("replica {id} exited ({status})");
         if status.code().is_some() {
-            // The replica exited on its own, so a restart would only repeat the error.
+            // The replica was not killed, so a restart would only repeat the error.
             return Ok(());
         }
         thread::sleep(RESTART_DELAY);

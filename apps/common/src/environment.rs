@@ -85,9 +85,9 @@ pub fn warnings(
         let is_known = known.iter().any(|flag| flag == setting);
         (!is_known).then(|| {
             let nearest = nearest(setting, &listed);
-            let meant = nearest.map(|flag| format!("; did you mean {prefix}{flag}?"));
-            let meant = meant.unwrap_or_default();
-            format!("ignoring unknown environment variable {name}{meant}")
+            let suggestion = nearest.map(|flag| format!("; did you mean {prefix}{flag}?"));
+            let suggestion = suggestion.unwrap_or_default();
+            format!("ignoring unknown environment variable {name}{suggestion}")
         })
     };
     names.filter_map(warning).collect()
@@ -99,8 +99,8 @@ fn variable(arg: &Arg) -> Option<String> {
 
 /// Returns the setting most similar to `name`, if any is similar enough.
 pub fn nearest<'a>(name: &str, settings: &'a [String]) -> Option<&'a String> {
-    let likeness = settings.iter().map(|flag| (strsim::jaro(name, flag), flag));
-    let alike = likeness.filter(|(likeness, _)| *likeness > SIMILARITY_MIN);
-    let nearest = alike.max_by(|one, other| one.0.total_cmp(&other.0));
+    let similarity = settings.iter().map(|flag| (strsim::jaro(name, flag), flag));
+    let similar = similarity.filter(|(similarity, _)| *similarity > SIMILARITY_MIN);
+    let nearest = similar.max_by(|a, b| a.0.total_cmp(&b.0));
     nearest.map(|(_, flag)| flag)
 }

@@ -6,6 +6,7 @@
 
 mod admin;
 mod archive;
+mod archive_command;
 mod demo;
 mod disconnect;
 mod disk;
@@ -13,7 +14,6 @@ pub mod environment;
 mod http;
 mod isolation;
 mod layout;
-mod list;
 mod log;
 pub mod metrics;
 mod options;
@@ -38,12 +38,12 @@ use littleraft::request::ProposeOptions;
 
 pub use admin::{AdminCommand, Recoverable, connect};
 pub use archive::{ArchiveHandle, init_logging, raise_log_retention};
+pub use archive_command::ArchiveCommand;
 pub use demo::DemoOptions;
 pub use disk::{DiskFull, DiskSpace, propose};
 pub use environment::parse;
 pub use http::{HTTP_TIMEOUT, serve_http};
 pub use isolation::{Isolated, until_isolated};
-pub use list::ArchiveCommand;
 pub use littleraft_tools::recover::Recovery;
 pub use metrics::{Metrics, Scrape};
 pub use options::{ReplicaOptions, Started};
@@ -72,7 +72,7 @@ pub fn unix_nanos(time: SystemTime) -> u64 {
 }
 
 /// Converts the result of `main` to an exit code, and prints the error, if any.
-pub fn end(result: Result<(), Box<dyn Error>>) -> ExitCode {
+pub fn exit_code(result: Result<(), Box<dyn Error>>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

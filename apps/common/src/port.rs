@@ -151,7 +151,7 @@ impl Port {
         loop {
             let accepted = match check_fd_limit(&self.listener) {
                 Ok(()) => socket::accept(&self.listener).await,
-                Err(full) => Err(full),
+                Err(error) => Err(error),
             };
             match accepted {
                 Ok(accepted) => return accepted,
@@ -191,11 +191,11 @@ mod tests {
     #[tokio::test]
     async fn wildcard_accepts_every_protocol_of_the_host() {
         let listener = bind("0.0.0.0:0").await.unwrap();
-        let number = listener.local_addr().unwrap().port();
+        let port_number = listener.local_addr().unwrap().port();
         let mut port = Port::new(listener).unwrap();
         for host in ["127.0.0.1", "::1"] {
             if TcpListener::bind((host, 0)).await.is_ok() {
-                let client = TcpStream::connect((host, number)).await.unwrap();
+                let client = TcpStream::connect((host, port_number)).await.unwrap();
                 assert_eq!(port.accept().await.1, client.local_addr().unwrap());
             }
         }

@@ -84,26 +84,26 @@ pub struct ReplayedState<M> {
 }
 
 impl<M: Restorable> ReplayedState<M> {
-    /// Replays the archive up to `moment` in a temporary directory under `parent`. If `check` finds
+    /// Replays the archive up to `target` in a temporary directory under `parent`. If `check` finds
     /// corruption, the replay is retried from the previous snapshot.
     ///
     /// # Errors
-    /// Returns an error if the archive has no intact state for `moment`, or an object store or file
+    /// Returns an error if the archive has no intact state for `target`, or an object store or file
     /// operation fails.
     pub fn new(
         archive: &Archive,
-        moment: RecoveryTarget<M>,
+        target: RecoveryTarget<M>,
         parent: &Path,
         check: impl Fn(&M) -> io::Result<()>,
     ) -> Result<Self, ReplayError> {
-        let mut replayed = Self::unchecked(archive, moment, parent, M::create)?;
-        let mut tried = 1;
+        let mut replayed = Self::unchecked(archive, target, parent, M::create)?;
+        let mut attempts = 1;
         while let Err(error) = check(replayed.past.machine()) {
             if error.kind() != io::ErrorKind::InvalidData {
                 return Err(ReplayError::Check(error));
             }
             let corruption = error.to_string();
-            if tried == SNAPSHOTS_MAX {
+            if attempts == SNAPSHOTS_MAX {
                 return Err(ReplayError::Corrupt(corruption));
             }
             crate::log!(
@@ -111,28 +111,28 @@ impl<M: Restorable> ReplayedState<M> {
             );
             let earlier = archive.clone().before_snapshot_of(&replayed.past);
             drop(replayed);
-            replayed = match Self::unchecked(&earlier, moment, parent, M::create) {
+            replayed = match Self::unchecked(&earlier, target, parent, M::create) {
                 Err(error) if error.is_target_unavailable() => {
                     Err(ReplayError::Corrupt(corruption))
                 }
                 replayed => replayed,
             }?;
-            tried += 1;
+            attempts += 1;
         }
         Ok(replayed)
     }
 }
 
 impl<M: RawStateMachine> ReplayedState<M> {
-    /// Replays the archive up to `moment` in a temporary directory under `parent`, without checking
+    /// Replays the archive up to `target` in a temporary directory under `parent`, without checking
     /// the result. `create` creates an empty state machine in the directory that it receives.
     ///
     /// # Errors
-    /// Returns an error if the archive has no state for `moment`, or an object store or file
+    /// Returns an error if the archive has no state for `target`, or an object store or file
     /// operation fails.
     pub fn unchecked(
         archive: &Archive,
-        moment: RecoveryTarget<M>,
+        target: RecoveryTarget<M>,
         parent: &Path,
         create: impl Fn(&Path) -> io::Result<M>,
     ) -> Result<Self, ReplayError> {
@@ -149,7 +149,7 @@ impl<M: RawStateMachine> ReplayedState<M> {
             fs::create_dir(&attempt)?;
             create(&attempt)
         };
-        let past = archive.replay(new, moment)?;
+        let past = archive.replay(new, target)?;
         Ok(Self { past, _dir: dir })
     }
 }

@@ -33,9 +33,9 @@ impl RestoreMode {
     ///
     /// # Errors
     /// Returns an error if the URL or the key is invalid, or required write access is missing.
-    pub fn open(&self, url: &str, moment: &RecoveryTargetArgs) -> Result<Archive, ArchiveError> {
+    pub fn open(&self, url: &str, target: &RecoveryTargetArgs) -> Result<Archive, ArchiveError> {
         let is_first = self.timeline.is_none();
-        self.access.apply(moment.open(url)?, is_first)
+        self.access.apply(target.open(url)?, is_first)
     }
 
     /// Returns the start of the timeline to join, or `selected` for the first member.
@@ -45,14 +45,14 @@ impl RestoreMode {
 
     /// Returns the instructions for restoring the other members of `timeline`.
     pub fn next_step(&self, timeline: TimelineId) -> String {
-        let how = if self.access.read_only && self.timeline.is_none() {
+        let flags = if self.access.read_only && self.timeline.is_none() {
             let cluster = timeline.0;
             format!("--read-only and the same point in time. All must print cluster ID {cluster:x}")
         } else {
             format!("`--timeline {timeline}` instead of a point in time")
         };
         format!(
-            "Restore each other member with its own identity and data directory, and with {how}."
+            "Restore each other member with its own identity and data directory, and with {flags}."
         )
     }
 }
@@ -64,7 +64,7 @@ pub struct RestoreOptions {
     pub url: String,
     /// Point in time to restore
     #[command(flatten, next_help_heading = "Recovery target")]
-    pub moment: RecoveryTargetArgs,
+    pub recovery_target: RecoveryTargetArgs,
     /// Timeline to join, and whether to write
     #[command(flatten, next_help_heading = "Restore mode")]
     pub mode: RestoreMode,
@@ -103,25 +103,27 @@ impl RestoreOptions {
             return Ok(M::restore_backup(&self.backup_args::<M>()?)?);
         }
         let member = self.member::<M>()?;
-        let fill = |dir: &Path| create(dir, member, |parent| self.replay::<M>(parent));
-        let (moment, timeline) = match &self.data_dir {
-            Some(data_dir) => Staging::new(data_dir).restore(self.mode.access.dry_run, fill)?,
+        let create_dir = |dir: &Path| create(dir, member, |parent| self.replay::<M>(parent));
+        let (point_in_time, timeline) = match &self.data_dir {
+            Some(data_dir) => {
+                Staging::new(data_dir).restore(self.mode.access.dry_run, create_dir)?
+            }
             None => {
                 let scratch = WorkDir::temporary(&env::temp_dir());
-                fill(&scratch.map_err(ReplayError::Directory)?.path().join("data"))?
+                create_dir(&scratch.map_err(ReplayError::Directory)?.path().join("data"))?
             }
         };
         if self.mode.access.dry_run {
-            println!("{moment} can be restored");
+            println!("{point_in_time} can be restored");
         } else {
-            self.print_next_steps(&moment, timeline);
+            self.print_next_steps(&point_in_time, timeline);
         }
         Ok(())
     }
 
     fn backup_args<M: Restorable>(&self) -> Result<RestoreArgs, &'static str> {
         let is_newest = matches!(
-            self.mode.target(self.moment.moment::<M>()),
+            self.mode.target(self.recovery_target.moment::<M>()),
             RecoveryTarget::Newest
         );
         let data_dir = self.data_dir.clone();
@@ -147,9 +149,9 @@ impl RestoreOptions {
     }
 
     fn replay<M: Restorable>(&self, parent: &Path) -> Result<ReplayedState<M>, Box<dyn Error>> {
-        let archive = self.mode.open(&self.url, &self.moment)?;
-        let moment = self.mode.target(self.moment.moment());
-        match ReplayedState::new(&archive, moment, parent, |machine| self.check(machine)) {
+        let archive = self.mode.open(&self.url, &self.recovery_target)?;
+        let target = self.mode.target(self.recovery_target.moment());
+        match ReplayedState::new(&archive, target, parent, |machine| self.check(machine)) {
             Err(error @ ReplayError::Corrupt(_)) => {
                 Err(format!("{error}, or restore the intact parts with --allow-corruption").into())
             }
@@ -169,8 +171,8 @@ impl RestoreOptions {
         }
     }
 
-    fn print_next_steps(&self, moment: &str, timeline: TimelineId) {
-        println!("restored replica {} to {moment}", self.id);
+    fn print_next_steps(&self, point_in_time: &str, timeline: TimelineId) {
+        println!("restored replica {} to {point_in_time}", self.id);
         if self.mode.timeline.is_none() && self.members.len() > 1 {
             println!("{}", self.mode.next_step(timeline));
         }

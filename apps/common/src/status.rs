@@ -8,27 +8,30 @@ use littleraft::status::Status;
 /// the latest status.
 pub struct StatusChanges<M: RawStateMachine> {
     replica: Replica<M>,
-    seen: u64,
+    revision: u64,
 }
 
 impl<M: RawStateMachine> StatusChanges<M> {
     /// Creates a stream whose first item is the current status.
     pub fn new(replica: &Replica<M>) -> Self {
         let replica = replica.clone();
-        Self { replica, seen: 0 }
+        Self {
+            replica,
+            revision: 0,
+        }
     }
 
     /// Waits for the next change. Returns `None` once the replica has stopped.
     pub async fn next(&mut self) -> Option<Status> {
-        let seen = self.seen;
+        let revision = self.revision;
         let changed = self
             .replica
-            .status_when(move |status| status.revision > seen);
+            .status_when(move |status| status.revision > revision);
         let status = changed
             .await
             .ok()
             .filter(|status| status.stopped.is_none())?;
-        self.seen = status.revision;
+        self.revision = status.revision;
         Some(status)
     }
 }

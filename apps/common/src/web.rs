@@ -57,7 +57,7 @@ impl WebOptions {
             // origins read the response.
             router = router.layer(CorsLayer::very_permissive().allow_credentials(false));
         }
-        router.layer(from_fn_with_state(Arc::new(allowed), reject_foreign))
+        router.layer(from_fn_with_state(Arc::new(allowed), reject_cross_origin))
     }
 
     fn check(&self, headers: &HeaderMap) -> Result<(), String> {
@@ -67,7 +67,7 @@ impl WebOptions {
         let name = authority.as_ref().map_or(&*host, Authority::host);
         let wildcard = name.split_once('.').map(|(_, rest)| format!("*.{rest}"));
         let is_allowed = |name: &str| contains(&self.allow_host, name);
-        if !is_fixed(name)
+        if !is_ip_or_localhost(name)
             && !is_allowed(name)
             && !wildcard.is_some_and(|wildcard| is_allowed(&wildcard))
         {
@@ -82,7 +82,7 @@ impl WebOptions {
         let origin_host = origin
             .strip_prefix("http://")
             .or(origin.strip_prefix("https://"));
-        let is_same_origin = is_fixed(name) && origin_host == Some(&*host);
+        let is_same_origin = is_ip_or_localhost(name) && origin_host == Some(&*host);
         if is_same_origin || contains(&self.allow_origin, &origin) {
             Ok(())
         } else {
@@ -93,7 +93,7 @@ impl WebOptions {
     }
 }
 
-async fn reject_foreign(
+async fn reject_cross_origin(
     State(allowed): State<Arc<WebOptions>>,
     request: Request,
     next: Next,
@@ -105,14 +105,14 @@ async fn reject_foreign(
 }
 
 /// Returns whether `host` resolves without DNS, which makes it immune to rebinding.
-fn is_fixed(host: &str) -> bool {
+fn is_ip_or_localhost(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     address.is_ok() || host.eq_ignore_ascii_case("localhost")
 }
 
-fn contains(allowed: &[String], given: &str) -> bool {
+fn contains(allowed: &[String], value: &str) -> bool {
     let matches = |pattern: &String| {
-        pattern == "*" || pattern.trim_end_matches('/').eq_ignore_ascii_case(given)
+        pattern == "*" || pattern.trim_end_matches('/').eq_ignore_ascii_case(value)
     };
     allowed.iter().any(matches)
 }

@@ -14,11 +14,11 @@ const FILES: u64 = 64;
 /// The clock is paused, so timeouts expire as soon as the runtime is idle.
 #[tokio::test(start_paused = true)]
 async fn connections_do_not_use_reserved_file_descriptors() {
-    let few = Rlimit {
+    let limit = Rlimit {
         current: Some(FILES / 2),
         maximum: Some(FILES),
     };
-    setrlimit(Resource::Nofile, few).expect("lowering the limit should succeed");
+    setrlimit(Resource::Nofile, limit).expect("lowering the limit should succeed");
     let listener = TcpListener::bind("127.0.0.1:0")
         .await
         .expect("bind should succeed");

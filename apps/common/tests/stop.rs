@@ -12,7 +12,7 @@ use littleraft_test_support::{eventually, free_address};
 use serde::{Deserialize, Serialize};
 
 /// The environment variable that passes the data directory to the child process.
-const INNER: &str = "APPS_GROUP_INNER_TEST";
+const DATA_DIR_VARIABLE: &str = "APPS_TEST_DATA_DIR";
 
 #[derive(Parser)]
 struct Options {
@@ -21,16 +21,16 @@ struct Options {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-struct Nothing;
+struct Noop;
 
-impl StateMachine for Nothing {
+impl StateMachine for Noop {
     type Command = ();
     type Response = ();
 
     fn apply(&mut self, (): (), _: &Context) {}
 }
 
-impl Restorable for Nothing {
+impl Restorable for Noop {
     const CLUSTER_NAME: &str = "test";
 
     fn create(_: &Path) -> io::Result<Self> {
@@ -47,9 +47,9 @@ fn stop_a_replica_and_fail(directory: &str) {
     let before = threads();
     let members = format!("--members=1={}", free_address());
     let options = Options::parse_from(["app", "--listen=", &members, "--data-dir", directory]);
-    let started = options.replica.start("test", Config::default(), |builder| {
-        builder.start(|| Nothing)
-    });
+    let started = options
+        .replica
+        .start("test", Config::default(), |builder| builder.start(|| Noop));
     let (replica, ..) = started.expect("replica should start");
     let _ = replica.stop().wait();
     drop(replica);
@@ -64,19 +64,19 @@ fn stop_a_replica_and_fail(directory: &str) {
 /// Exiting would cause all running tests to be reported as passing.
 #[test]
 fn stopped_replica_does_not_exit_the_test_process() {
-    if let Ok(directory) = env::var(INNER) {
+    if let Ok(directory) = env::var(DATA_DIR_VARIABLE) {
         return stop_a_replica_and_fail(&directory);
     }
     let directory = tempfile::tempdir().expect("temp dir should be created");
-    let mut inner = Command::new(env::current_exe().expect("test binary should have a path"));
-    let ended = inner
-        .env(INNER, directory.path())
+    let mut child = Command::new(env::current_exe().expect("test binary should have a path"));
+    let output = child
+        .env(DATA_DIR_VARIABLE, directory.path())
         .args(["--nocapture", "stopped_replica_does_not_exit"])
         .output();
-    let ended = ended.expect("process should start");
-    let printed = String::from_utf8_lossy(&ended.stderr);
-    assert!(printed.contains("the failure after the stop"), "{printed}");
-    assert!(!ended.status.success());
+    let output = output.expect("process should start");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(stderr.contains("the failure after the stop"), "{stderr}");
+    assert!(!output.status.success());
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn replica_does_not_join_another_app() {
             .into_iter()
             .chain(flags.split(' '));
         let options = Options::parse_from(arguments).replica;
-        options.start(app, Config::default(), |builder| builder.start(|| Nothing))
+        options.start(app, Config::default(), |builder| builder.start(|| Noop))
     };
     let (replica, ..) = start("jobs", format!("--members=1={first}")).unwrap();
     let join = format!("--id=2 --join={first} --peer-address={}", free_address());
@@ -104,7 +104,7 @@ fn data_directory_of_another_app_is_rejected() {
     let data_dir = format!("--data-dir={}/1", directory.path().display());
     let members = format!("--members=1={}", free_address());
     let options = Options::parse_from(["app", "--listen=", &data_dir, &members]).replica;
-    let start = |app| options.start(app, Config::default(), |builder| builder.start(|| Nothing));
+    let start = |app| options.start(app, Config::default(), |builder| builder.start(|| Noop));
     start("jobs-2").unwrap().0.stop().wait().unwrap();
     for other in ["logs-2", "jobs-3"] {
         let error = start(other).err().expect("start should be rejected");

@@ -14,7 +14,7 @@ type Listen = (&'static str, bool);
 
 const LOOPBACK: Listen = ("127.0.0.1:80", true);
 const ALL: Listen = ("0.0.0.0:80", true);
-const ALL_WITHOUT_LOGIN: Listen = ("0.0.0.0:80", false);
+const ALL_WITHOUT_AUTH: Listen = ("0.0.0.0:80", false);
 
 #[derive(Parser)]
 struct Options {
@@ -34,14 +34,14 @@ async fn send_request(listen: Listen, flags: &str, host: &str, origin: Option<&s
     if let Some(origin) = origin {
         request = request.header("origin", origin);
     }
-    let Ok(answer) = router
+    let Ok(response) = router
         .oneshot(
             request
                 .body(Body::empty())
                 .expect("request should be valid"),
         )
         .await;
-    answer
+    response
 }
 
 #[tokio::test]
@@ -58,8 +58,8 @@ async fn loopback_accepts_only_allowed_hosts() {
         (ALL, "", "db.test", 200),
         (ALL, "--allow-host db.test", "evil.test", 403),
     ] {
-        let answer = send_request(listen, flags, host, None).await;
-        assert_eq!(answer.status(), status, "{listen:?} {flags} {host}");
+        let response = send_request(listen, flags, host, None).await;
+        assert_eq!(response.status(), status, "{listen:?} {flags} {host}");
     }
 }
 
@@ -70,8 +70,8 @@ async fn only_allowed_hosts_are_accepted_without_authentication() {
         ("", "10.0.0.1:80", 200),
         ("--allow-host db.test", "db.test:80", 200),
     ] {
-        let answer = send_request(ALL_WITHOUT_LOGIN, flags, host, None).await;
-        assert_eq!(answer.status(), status, "{flags} {host}");
+        let response = send_request(ALL_WITHOUT_AUTH, flags, host, None).await;
+        assert_eq!(response.status(), status, "{flags} {host}");
     }
 }
 
@@ -88,9 +88,11 @@ async fn only_allowed_origins_are_accepted() {
         (allow, "db.test", "http://app.test", 403),
         ("--allow-origin *", "db.test", "https://any.test", 200),
     ] {
-        let answer = send_request(ALL, flags, host, Some(origin)).await;
-        assert_eq!(answer.status(), status, "{flags} {host} {origin}");
-        let may_read = answer.headers().contains_key("access-control-allow-origin");
-        assert_eq!(may_read, status == 200 && !flags.is_empty(), "{origin}");
+        let response = send_request(ALL, flags, host, Some(origin)).await;
+        assert_eq!(response.status(), status, "{flags} {host} {origin}");
+        let is_readable = response
+            .headers()
+            .contains_key("access-control-allow-origin");
+        assert_eq!(is_readable, status == 200 && !flags.is_empty(), "{origin}");
     }
 }

@@ -150,7 +150,7 @@ enum Options {
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    apps_common::end(run(apps_common::parse()).await)
+    apps_common::exit_code(run(apps_common::parse()).await)
 }
 
 async fn run(options: Options) -> Result<(), Box<dyn Error>> {

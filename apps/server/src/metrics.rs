@@ -125,7 +125,7 @@ impl Metrics {
             "cluster_version",
             minor,
         );
-        let flushes = to.times(
+        let flushes = to.histograms(
             "etcd_disk_wal_fsync_duration_seconds",
             "Latency of writing and syncing the write-ahead log, in seconds.",
             &[],
@@ -354,7 +354,7 @@ impl PeerMetrics {
                 "Total number of send failures to each peer.",
                 &["To"],
             ),
-            round_trips: to.times(
+            round_trips: to.histograms(
                 "etcd_network_peer_round_trip_time_seconds",
                 "Round-trip time to each follower, in seconds.",
                 &["To"],

@@ -88,7 +88,7 @@ struct ServeOptions {
 }
 
 fn main() -> ExitCode {
-    apps_common::end(match apps_common::parse() {
+    apps_common::exit_code(match apps_common::parse() {
         Options::Demo(options) => options.run("sql", PORT).map_err(Into::into),
         Options::Serve(options) => serve(&options),
         Options::Admin(command) => command.run::<Machine>(),

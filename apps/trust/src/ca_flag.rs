@@ -28,7 +28,7 @@ const FALSE: u8 = 0;
 /// unchanged.
 pub(crate) fn cleared(certificate: &[u8]) -> CertificateDer<'_> {
     let flag = content(certificate, SEQUENCE).and_then(flag);
-    match flag.filter(|it| **it == TRUE) {
+    match flag.filter(|byte| **byte == TRUE) {
         Some(flag) => replaced(certificate, flag, FALSE).into(),
         None => certificate.into(),
     }
@@ -37,11 +37,14 @@ pub(crate) fn cleared(certificate: &[u8]) -> CertificateDer<'_> {
 /// Returns a crypto provider that also accepts a certificate's signature for its [`cleared`] copy.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     static ALL: LazyLock<Vec<Algorithm>> = LazyLock::new(|| {
-        let usual = crate::provider().signature_verification_algorithms.all;
-        usual.iter().map(|it| Algorithm(*it)).collect()
+        let defaults = crate::provider().signature_verification_algorithms.all;
+        defaults
+            .iter()
+            .map(|algorithm| Algorithm(*algorithm))
+            .collect()
     });
     static REFERENCES: LazyLock<Vec<&dyn SignatureVerificationAlgorithm>> =
-        LazyLock::new(|| ALL.iter().map(|it| it as _).collect());
+        LazyLock::new(|| ALL.iter().map(|algorithm| algorithm as _).collect());
     let mut provider = crate::provider();
     provider.signature_verification_algorithms.all = &REFERENCES;
     provider.into()
@@ -59,7 +62,9 @@ impl SignatureVerificationAlgorithm for Algorithm {
     ) -> Result<(), InvalidSignature> {
         let verify = |message: &[u8]| self.0.verify_signature(public_key, message, signature);
         verify(message).or_else(|invalid| {
-            let flag = flag(message).filter(|it| **it == FALSE).ok_or(invalid)?;
+            let flag = flag(message)
+                .filter(|byte| **byte == FALSE)
+                .ok_or(invalid)?;
             verify(&replaced(message, flag, TRUE))
         })
     }
@@ -78,14 +83,21 @@ impl SignatureVerificationAlgorithm for Algorithm {
 fn flag(signed: &[u8]) -> Option<&u8> {
     let extensions = content(content(content(signed, SEQUENCE)?, EXTENSIONS)?, SEQUENCE)?;
     let mut extensions = values(extensions).map(|(_, extension)| extension);
-    let found = extensions.find(|it| content(it, OBJECT_IDENTIFIER) == Some(BASIC_CONSTRAINTS))?;
+    let found =
+        extensions.find(|der| content(der, OBJECT_IDENTIFIER) == Some(BASIC_CONSTRAINTS))?;
     content(content(content(found, OCTET_STRING)?, SEQUENCE)?, BOOLEAN)?.first()
 }
 
-/// Returns a copy of `all` with `byte`, which must point into `all`, set to `value`.
-fn replaced(all: &[u8], byte: &u8, value: u8) -> Vec<u8> {
-    let replace = |it: &u8| if std::ptr::eq(it, byte) { value } else { *it };
-    all.iter().map(replace).collect()
+/// Returns a copy of `bytes` with `target`, which must point into `bytes`, set to `value`.
+fn replaced(bytes: &[u8], target: &u8, value: u8) -> Vec<u8> {
+    let replace = |byte: &u8| {
+        if std::ptr::eq(byte, target) {
+            value
+        } else {
+            *byte
+        }
+    };
+    bytes.iter().map(replace).collect()
 }
 
 /// Returns the content of the first value with this tag.
@@ -132,14 +144,19 @@ mod tests {
         CertifiedIssuer::self_signed(params, key).unwrap()
     }
 
-    fn is_accepted(by: &CertificateDer<'static>, own: &[u8], between: &[&[u8]]) -> bool {
+    fn is_accepted(
+        ca: &CertificateDer<'static>,
+        end_entity: &[u8],
+        intermediates: &[&[u8]],
+    ) -> bool {
         let trust = Trust {
-            authorities: vec![by.clone()],
+            authorities: vec![ca.clone()],
             ..Trust::default()
         };
-        let between: Vec<_> = between.iter().map(|it| (*it).into()).collect();
-        let verifier = trust.in_clients().unwrap();
-        let verified = verifier.verify_client_cert(&own.into(), &between, UnixTime::now());
+        let intermediates: Vec<_> = intermediates.iter().map(|der| (*der).into()).collect();
+        let verifier = trust.client_verifier().unwrap();
+        let verified =
+            verifier.verify_client_cert(&end_entity.into(), &intermediates, UnixTime::now());
         verified.is_ok()
     }
 
@@ -147,13 +164,17 @@ mod tests {
     fn only_ca_flag_may_differ_from_signed_data() {
         let ca = authority();
         let (params, key) = params("client", IsCa::Ca(BasicConstraints::Constrained(0)));
-        let own = params.signed_by(&key, &ca).unwrap();
-        assert!(is_accepted(ca.der(), own.der(), &[]));
-        for at in 0..own.der().len() {
-            let mut changed = own.der().to_vec();
-            changed[at] ^= 0xff;
-            let is_flag = changed[..] == cleared(own.der())[..];
-            assert_eq!(is_accepted(ca.der(), &changed, &[]), is_flag, "byte {at}");
+        let end_entity = params.signed_by(&key, &ca).unwrap();
+        assert!(is_accepted(ca.der(), end_entity.der(), &[]));
+        for index in 0..end_entity.der().len() {
+            let mut changed = end_entity.der().to_vec();
+            changed[index] ^= 0xff;
+            let is_flag = changed[..] == cleared(end_entity.der())[..];
+            assert_eq!(
+                is_accepted(ca.der(), &changed, &[]),
+                is_flag,
+                "byte {index}"
+            );
         }
     }
 
@@ -161,20 +182,20 @@ mod tests {
     fn ca_flag_cannot_be_forged() {
         let ca = authority();
         let (mut client, key) = params("client", IsCa::Ca(BasicConstraints::Unconstrained));
-        let may_sign = CertifiedIssuer::signed_by(client.clone(), &key, &ca).unwrap();
+        let intermediate = CertifiedIssuer::signed_by(client.clone(), &key, &ca).unwrap();
         // DER omits a flag that is false, but some CAs encode it anyway.
-        let without = [SEQUENCE, 3, BOOLEAN, 1, FALSE];
-        let without = rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 19], without.into());
-        (client.is_ca, client.custom_extensions) = (IsCa::NoCa, vec![without]);
-        let may_not = client.signed_by(&key, &ca).unwrap();
-        let may_not = &may_not.der()[..];
-        let flag = content(may_not, SEQUENCE).and_then(flag).unwrap();
-        let forged = replaced(may_not, flag, TRUE);
+        let extension = [SEQUENCE, 3, BOOLEAN, 1, FALSE];
+        let extension = rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 19], extension.into());
+        (client.is_ca, client.custom_extensions) = (IsCa::NoCa, vec![extension]);
+        let leaf = client.signed_by(&key, &ca).unwrap();
+        let leaf = &leaf.der()[..];
+        let flag = content(leaf, SEQUENCE).and_then(flag).unwrap();
+        let forged = replaced(leaf, flag, TRUE);
 
         let (root, key) = params("root", IsCa::NoCa);
-        let root = root.signed_by(&key, &may_sign).unwrap();
-        assert!(is_accepted(ca.der(), root.der(), &[may_sign.der()]));
-        assert!(!is_accepted(ca.der(), root.der(), &[may_not]));
+        let root = root.signed_by(&key, &intermediate).unwrap();
+        assert!(is_accepted(ca.der(), root.der(), &[intermediate.der()]));
+        assert!(!is_accepted(ca.der(), root.der(), &[leaf]));
         assert!(!is_accepted(ca.der(), root.der(), &[&forged]));
     }
 }

@@ -44,14 +44,14 @@ impl Trust {
     ///
     /// # Errors
     /// Fails if there is no CA or a CRL cannot be parsed.
-    pub fn in_clients(self) -> Result<Arc<dyn ClientCertVerifier>, VerifierBuilderError> {
+    pub fn client_verifier(self) -> Result<Arc<dyn ClientCertVerifier>, VerifierBuilderError> {
         let roots = roots(self.authorities);
-        let usual = WebPkiClientVerifier::builder_with_provider(roots, ca_flag::provider())
+        let inner = WebPkiClientVerifier::builder_with_provider(roots, ca_flag::provider())
             .with_crls(self.revoked)
             .allow_unknown_revocation_status()
             .build()?;
         Ok(Arc::new(Verifier {
-            usual,
+            inner,
             condition: self.condition,
             server_name: self.server_name,
         }))
@@ -61,14 +61,14 @@ impl Trust {
     ///
     /// # Errors
     /// Fails if there is no CA or a CRL cannot be parsed.
-    pub fn in_servers(self) -> Result<Arc<dyn ServerCertVerifier>, VerifierBuilderError> {
+    pub fn server_verifier(self) -> Result<Arc<dyn ServerCertVerifier>, VerifierBuilderError> {
         let roots = roots(self.authorities);
-        let usual = WebPkiServerVerifier::builder_with_provider(roots, ca_flag::provider())
+        let inner = WebPkiServerVerifier::builder_with_provider(roots, ca_flag::provider())
             .with_crls(self.revoked)
             .allow_unknown_revocation_status()
             .build()?;
         Ok(Arc::new(Verifier {
-            usual,
+            inner,
             condition: self.condition,
             server_name: self.server_name,
         }))
@@ -95,7 +95,7 @@ pub fn provider() -> CryptoProvider {
 pub fn provider_with(cipher_suites: &[u16]) -> CryptoProvider {
     let mut provider = provider();
     let suites = &mut provider.cipher_suites;
-    suites.retain(|it| cipher_suites.contains(&it.suite().into()));
+    suites.retain(|suite| cipher_suites.contains(&suite.suite().into()));
     provider
 }
 
@@ -107,14 +107,18 @@ fn roots(authorities: Vec<CertificateDer<'static>>) -> Arc<RootCertStore> {
 
 /// Wraps a rustls verifier to apply an additional check and to accept `CA:TRUE`.
 struct Verifier<V: ?Sized> {
-    usual: Arc<V>,
+    inner: Arc<V>,
     condition: Option<Condition>,
     server_name: Option<ServerName<'static>>,
 }
 
 impl<V: ?Sized> Verifier<V> {
     fn check_condition(&self, certificate: &[u8]) -> Result<(), Error> {
-        if self.condition.as_ref().is_none_or(|it| it(certificate)) {
+        if self
+            .condition
+            .as_ref()
+            .is_none_or(|condition| condition(certificate))
+        {
             Ok(())
         } else {
             Err(CertificateError::ApplicationVerificationFailure.into())
@@ -131,81 +135,85 @@ impl<V: ?Sized> fmt::Debug for Verifier<V> {
 impl ClientCertVerifier for Verifier<dyn ClientCertVerifier> {
     fn verify_client_cert(
         &self,
-        own: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let cleared = ca_flag::cleared(own);
+        let cleared = ca_flag::cleared(end_entity);
         let verified = self
-            .usual
+            .inner
             .verify_client_cert(&cleared, intermediates, now)?;
-        self.check_condition(own).map(|()| verified)
+        self.check_condition(end_entity).map(|()| verified)
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.usual.root_hint_subjects()
+        self.inner.root_hint_subjects()
     }
 
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        own: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls12_signature(message, own, signature)
+        self.inner
+            .verify_tls12_signature(message, end_entity, signature)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        own: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls13_signature(message, own, signature)
+        self.inner
+            .verify_tls13_signature(message, end_entity, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
+        self.inner.supported_verify_schemes()
     }
 }
 
 impl ServerCertVerifier for Verifier<WebPkiServerVerifier> {
     fn verify_server_cert(
         &self,
-        own: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let usual = &self.usual;
-        let cleared = ca_flag::cleared(own);
+        let inner = &self.inner;
+        let cleared = ca_flag::cleared(end_entity);
         let name = self.server_name.as_ref().unwrap_or(name);
         let verified =
-            usual.verify_server_cert(&cleared, intermediates, name, ocsp_response, now)?;
-        self.check_condition(own).map(|()| verified)
+            inner.verify_server_cert(&cleared, intermediates, name, ocsp_response, now)?;
+        self.check_condition(end_entity).map(|()| verified)
     }
 
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        own: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls12_signature(message, own, signature)
+        self.inner
+            .verify_tls12_signature(message, end_entity, signature)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        own: &CertificateDer<'_>,
+        end_entity: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls13_signature(message, own, signature)
+        self.inner
+            .verify_tls13_signature(message, end_entity, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
+        self.inner.supported_verify_schemes()
     }
 }
 

@@ -21,24 +21,24 @@ pub struct FileError {
 /// # Errors
 /// Returns an error if the file cannot be read or contains no certificates.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
-    let all = CertificateDer::pem_file_iter(path);
-    all_of(path, all.map_err(|reason| in_file(path, reason))?)
+    let items = CertificateDer::pem_file_iter(path);
+    collect_items(path, items.map_err(|reason| file_error(path, reason))?)
 }
 
 /// Collects the items parsed from a file, treating an empty result as an error.
-fn all_of<T>(
+fn collect_items<T>(
     path: &Path,
     found: impl Iterator<Item = Result<T, PemError>>,
 ) -> Result<Vec<T>, FileError> {
-    let all: Result<Vec<_>, _> = found.collect();
-    let all = all.and_then(|all| {
-        if all.is_empty() {
+    let items: Result<Vec<_>, _> = found.collect();
+    let items = items.and_then(|items| {
+        if items.is_empty() {
             Err(PemError::NoItemsFound)
         } else {
-            Ok(all)
+            Ok(items)
         }
     });
-    all.map_err(|reason| in_file(path, reason))
+    items.map_err(|reason| file_error(path, reason))
 }
 
 /// Reads certificate revocation lists (CRLs) from a PEM file, or a single CRL from a DER file.
@@ -46,12 +46,12 @@ fn all_of<T>(
 /// # Errors
 /// Returns an error if the file cannot be read or contains no CRLs.
 pub fn revoked(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, FileError> {
-    let list = fs::read(path).map_err(|reason| in_file(path, PemError::Io(reason)))?;
+    let list = fs::read(path).map_err(|reason| file_error(path, PemError::Io(reason)))?;
     if !list.starts_with(b"-----BEGIN") {
         return Ok(vec![list.into()]);
     }
     let lists = CertificateRevocationListDer::pem_slice_iter(&list);
-    all_of(path, lists)
+    collect_items(path, lists)
 }
 
 /// Reads the private key in a PEM file.
@@ -59,10 +59,10 @@ pub fn revoked(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>
 /// # Errors
 /// Returns an error if the file cannot be read or contains no key.
 pub fn key(path: &Path) -> Result<PrivateKeyDer<'static>, FileError> {
-    PrivateKeyDer::from_pem_file(path).map_err(|reason| in_file(path, reason))
+    PrivateKeyDer::from_pem_file(path).map_err(|reason| file_error(path, reason))
 }
 
-fn in_file(path: &Path, reason: PemError) -> FileError {
+fn file_error(path: &Path, reason: PemError) -> FileError {
     let path = path.into();
     FileError { path, reason }
 }

@@ -56,7 +56,7 @@ impl Metrics {
         });
         Arc::new(Self {
             app: app.into(),
-            latency: registrar.times(
+            latency: registrar.histograms(
                 &format!("{app}_request_duration_seconds"),
                 "Request latency in seconds",
                 &["request"],

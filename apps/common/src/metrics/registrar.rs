@@ -58,7 +58,7 @@ impl Registrar {
     }
 
     /// Registers a histogram with `count` buckets that start at `first` seconds and double in size.
-    pub fn times(
+    pub fn histograms(
         &self,
         name: &str,
         help: &str,

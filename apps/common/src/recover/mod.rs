@@ -77,7 +77,7 @@ impl RecoverOptions {
     }
 
     /// Prints the complete `command` that performs the recovery, and its consequences. Each of the
-    /// additional `flags` starts with a space, and each list item in `more` ends with a newline.
+    /// additional `flags` starts with a space, and each list item in `consequences` ends with a newline.
     ///
     /// # Errors
     /// Returns an error if the output cannot be written.
@@ -86,7 +86,7 @@ impl RecoverOptions {
         survivor: &Survivor,
         command: &str,
         flags: &str,
-        more: &str,
+        consequences: &str,
     ) -> io::Result<()> {
         let mut command = format!("{command} --data-dir {}{flags}", self.data_dir.display());
         if let Some(url) = &self.archive_url {
@@ -95,6 +95,6 @@ impl RecoverOptions {
         if let Some(file) = &self.key.archive_key_file {
             command += &format!(" --archive-key-file {}", file.display());
         }
-        stdout().write_all(describe_consequences(survivor, &command, more).as_bytes())
+        stdout().write_all(describe_consequences(survivor, &command, consequences).as_bytes())
     }
 }

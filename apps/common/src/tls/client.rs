@@ -32,7 +32,7 @@ impl ClientTls<'_> {
             condition: self.condition,
             server_name: None,
         };
-        let verifier = trust.in_servers();
+        let verifier = trust.server_verifier();
         let path = self.trusted.into();
         let verifier = verifier.map_err(|reason| LoadError::Trusted { path, reason })?;
         let builder = ClientConfig::builder_with_provider(self.provider.into())
@@ -45,6 +45,6 @@ impl ClientTls<'_> {
         };
         let config = builder.with_client_auth_cert(certificates(certificate)?, key(key_file)?);
         let path = certificate.into();
-        config.map_err(|reason| LoadError::Own { path, reason })
+        config.map_err(|reason| LoadError::Identity { path, reason })
     }
 }

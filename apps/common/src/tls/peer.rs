@@ -88,11 +88,11 @@ mod tests {
 
     /// Performs a handshake, and returns the error of the side that rejects the other.
     async fn handshake(dialer: &PeerTls, acceptor: &PeerTls) -> Result<(), String> {
-        let (near, far) = tokio::io::duplex(64 << 10);
+        let (client_io, server_io) = tokio::io::duplex(64 << 10);
         let connector = TlsConnector::from(Arc::new(dialer.client_config().unwrap()));
         let acceptor = TlsAcceptor::from(Arc::new(acceptor.server_config().unwrap()));
-        let connecting = connector.connect("localhost".try_into().unwrap(), near);
-        let (dialed, accepted) = tokio::join!(connecting, acceptor.accept(far));
+        let connecting = connector.connect("localhost".try_into().unwrap(), client_io);
+        let (dialed, accepted) = tokio::join!(connecting, acceptor.accept(server_io));
         dialed
             .and(accepted)
             .map(drop)
@@ -103,15 +103,19 @@ mod tests {
     async fn revoked_and_disallowed_peers_are_rejected_in_both_directions() {
         let dir = tempfile::tempdir().unwrap();
         let authority = Authority::new(dir.path());
-        let [good, lost, other] = ["good", "lost", "other"].map(|name| authority.issue(name));
+        let [good, revoked_peer, other] =
+            ["good", "lost", "other"].map(|name| authority.issue(name));
         let disallowed = pem::certificates(&other.certificate).unwrap().remove(0);
         let strict = PeerTls {
-            revoked: Some(authority.revoke(&[&lost])),
+            revoked: Some(authority.revoke(&[&revoked_peer])),
             condition: Some(Arc::new(move |der| *der != *disallowed)),
             ..peer(&good, &good, &authority)
         };
         assert_eq!(handshake(&strict, &strict).await, Ok(()));
-        for (bad, reason) in [(lost, "Revoked"), (other, "ApplicationVerificationFailure")] {
+        for (bad, reason) in [
+            (revoked_peer, "Revoked"),
+            (other, "ApplicationVerificationFailure"),
+        ] {
             let bad = peer(&bad, &bad, &authority);
             for (dialer, acceptor) in [(&strict, &bad), (&bad, &strict)] {
                 let error = handshake(dialer, acceptor).await.unwrap_err();
@@ -136,10 +140,10 @@ mod tests {
     fn revocation_file_without_crl_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let authority = Authority::new(dir.path());
-        let own = authority.issue("own");
+        let issued = authority.issue("own");
         let wrong = PeerTls {
             revoked: Some(authority.certificate()),
-            ..peer(&own, &own, &authority)
+            ..peer(&issued, &issued, &authority)
         };
         assert!(matches!(wrong.client_config(), Err(LoadError::File(_))));
         assert!(matches!(wrong.server_config(), Err(LoadError::File(_))));

@@ -36,7 +36,7 @@ pub enum LoadError {
     File(#[from] FileError),
     /// The certificate is invalid or does not match the key.
     #[error("cannot use the certificate in {} with its key: {reason}{}", path.display(), unsupported_hint(reason).unwrap_or_default())]
-    Own {
+    Identity {
         /// The file with the certificate.
         path: PathBuf,
         /// The reason.
@@ -74,7 +74,7 @@ impl ServerTls<'_> {
                     condition: self.condition,
                     server_name: None,
                 };
-                let verifier = trust.in_clients();
+                let verifier = trust.client_verifier();
                 let path = path.into();
                 let verifier = verifier.map_err(|reason| LoadError::Trusted { path, reason })?;
                 builder.with_client_cert_verifier(verifier)
@@ -82,6 +82,6 @@ impl ServerTls<'_> {
         };
         let config = builder.with_single_cert(certificates(self.certificate)?, key(self.key)?);
         let path = self.certificate.into();
-        config.map_err(|reason| LoadError::Own { path, reason })
+        config.map_err(|reason| LoadError::Identity { path, reason })
     }
 }

@@ -41,7 +41,7 @@ fn client_config(provider: Arc<CryptoProvider>) -> Result<ClientConfig, BoxError
     Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .dangerous()
-        .with_custom_certificate_verifier(trust.in_servers()?)
+        .with_custom_certificate_verifier(trust.server_verifier()?)
         .with_client_auth_cert(vec![own], key)?)
 }
 
@@ -49,7 +49,7 @@ fn server_config(provider: Arc<CryptoProvider>) -> Result<ServerConfig, BoxError
     let Generated { own, key, trust } = generate()?;
     Ok(ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
-        .with_client_cert_verifier(trust.in_clients()?)
+        .with_client_cert_verifier(trust.client_verifier()?)
         .with_single_cert(vec![own], key)?)
 }
 

@@ -79,7 +79,7 @@ impl Site {
             .with_safe_default_protocol_versions()
             .expect("cipher suite should be supported")
             .dangerous()
-            .with_custom_certificate_verifier(trust.in_servers().expect("CA should be valid"))
+            .with_custom_certificate_verifier(trust.server_verifier().expect("CA should be valid"))
             .with_client_auth_cert(
                 read(&own.certificate),
                 key(&own.key).expect("PEM file should be readable"),

@@ -125,7 +125,7 @@ impl TlsArgs {
             },
             ..Trust::default()
         };
-        Ok(trust.in_servers().ok())
+        Ok(trust.server_verifier().ok())
     }
 }
 
