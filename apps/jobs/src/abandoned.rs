@@ -12,7 +12,7 @@ use crate::job::Client;
 use crate::machine::{Command, Machine};
 
 /// How long a member may be unreachable before its jobs are released.
-const PATIENCE: Duration = Duration::from_secs(30);
+const ABSENCE_TIMEOUT: Duration = Duration::from_secs(30);
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time since which this leader has not reached each replica that holds jobs.
@@ -32,9 +32,9 @@ impl Absences {
         self.0 = absent
             .map(|id| (id, *self.0.get(&id).unwrap_or(&now)))
             .collect();
-        let gone =
-            (self.0.iter()).filter(|(id, since)| !is_member(**id) || now - **since >= PATIENCE);
-        gone.map(|(id, _)| *id).collect()
+        let abandoned = (self.0.iter())
+            .filter(|(id, since)| !is_member(**id) || now - **since >= ABSENCE_TIMEOUT);
+        abandoned.map(|(id, _)| *id).collect()
     }
 }
 
@@ -45,20 +45,20 @@ pub async fn release(replica: Replica<Machine>) {
         sleep(INTERVAL).await;
         let holders = replica.read_stale(|machine| machine.jobs.holders()).await;
         let Status {
-            id: own,
+            id: own_id,
             leader,
             term,
             members,
             followers,
             ..
         } = replica.status();
-        let holders = holders.ok().filter(|_| leader == Some(own));
+        let holders = holders.ok().filter(|_| leader == Some(own_id));
         let is_member = |id| members.iter().any(|member| member.id.0 == id);
-        let is_reachable = |id| id == own.0 || followers.iter().any(|peer| peer.id.0 == id);
+        let is_reachable = |id| id == own_id.0 || followers.iter().any(|peer| peer.id.0 == id);
         let holders = holders.map(|read| read.value).unwrap_or_default();
-        for gone in absences.update(holders, is_member, is_reachable, Instant::now()) {
+        for holder in absences.update(holders, is_member, is_reachable, Instant::now()) {
             let first = Client {
-                replica: gone,
+                replica: holder,
                 connection: u64::MAX,
             };
             let options = apps_common::propose_options().in_term(term);
@@ -66,9 +66,9 @@ pub async fn release(replica: Replica<Machine>) {
                 .propose_with(Command::Start { first }, options)
                 .await
             {
-                Ok(_) => apps_common::log!("released the jobs that replica {gone} had reserved"),
+                Ok(_) => apps_common::log!("released the jobs that replica {holder} had reserved"),
                 Err(error) => {
-                    apps_common::log!("cannot release the jobs of replica {gone} yet: {error}")
+                    apps_common::log!("cannot release the jobs of replica {holder} yet: {error}")
                 }
             }
         }
@@ -83,7 +83,7 @@ mod tests {
     fn only_a_long_absence_releases_the_jobs_of_a_member() {
         let mut absences = Absences::default();
         let start = Instant::now();
-        let mut gone = |seconds, is_reachable| {
+        let mut abandoned = |seconds, is_reachable| {
             let now = start + Duration::from_secs(seconds);
             absences.update([3].into(), |_| true, |_| is_reachable, now)
         };
@@ -94,8 +94,8 @@ mod tests {
             (31, false),
             (60, false),
         ] {
-            assert!(gone(seconds, is_reachable).is_empty(), "{seconds}");
+            assert!(abandoned(seconds, is_reachable).is_empty(), "{seconds}");
         }
-        assert_eq!(gone(61, false), [3]);
+        assert_eq!(abandoned(61, false), [3]);
     }
 }

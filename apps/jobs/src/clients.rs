@@ -43,7 +43,7 @@ impl Clients {
     }
 
     /// Locks and returns the map of connected clients.
-    pub fn all(&self) -> MutexGuard<'_, BTreeMap<Client, Tubes>> {
+    pub fn lock(&self) -> MutexGuard<'_, BTreeMap<Client, Tubes>> {
         self.connected.lock()
     }
 
@@ -61,7 +61,7 @@ impl Clients {
             is_producer: false,
             is_worker: false,
         };
-        self.all().insert(client, tubes);
+        self.lock().insert(client, tubes);
         client
     }
 
@@ -72,7 +72,7 @@ impl Clients {
 
     /// Returns the names of all used or watched tubes, including the default tube.
     pub fn tubes(&self) -> BTreeSet<String> {
-        let connected = self.all();
+        let connected = self.lock();
         let names = connected
             .values()
             .flat_map(|tubes| tubes.watched.iter().chain([&tubes.used]));

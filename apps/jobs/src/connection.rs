@@ -58,7 +58,7 @@ pub async fn serve(service: Arc<Service>, accepted: apps_common::Connection) {
     };
     // A broken client connection is not a server error.
     let _ = connection
-        .answer_all(BufWriter::with_capacity(BUFFER_BYTES, output))
+        .handle_requests(BufWriter::with_capacity(BUFFER_BYTES, output))
         .await;
     connection.close().await;
 }
@@ -70,7 +70,7 @@ impl Connection {
         drop(self.input);
         let service = self.service;
         let client = self.client;
-        service.clients.all().remove(&client);
+        service.clients.lock().remove(&client);
         let leave = Command::Leave {
             client,
             is_replica_failure: self.has_failed || shutdown::is_draining(),
@@ -81,28 +81,28 @@ impl Connection {
         }
     }
 
-    async fn answer_all(&mut self, mut output: impl AsyncWriteExt + Unpin) -> io::Result<()> {
+    async fn handle_requests(&mut self, mut output: impl AsyncWriteExt + Unpin) -> io::Result<()> {
         while let Some(request) = self.next_request().await? {
             let is_reserve = matches!(request, Ok(Request::Reserve(_)));
             if is_reserve {
                 // `reserve` may block for a long time, so send the earlier responses first.
                 output.flush().await?;
             }
-            let answer = match request {
+            let response = match request {
                 Ok(Request::Quit) => break,
-                Ok(request) => self.answer_and_record(request).await,
+                Ok(request) => self.handle_and_record(request).await,
                 Err(malformed) => {
                     self.service
                         .metrics
-                        .count_error("other", malformed.answer());
-                    line(malformed.answer())
+                        .count_error("other", malformed.response());
+                    line(malformed.response())
                 }
             };
             if is_reserve && shutdown::is_draining() {
                 // The worker could not finish a job on this connection, so let it fail over.
                 break;
             }
-            output.write_all(&answer).await?;
+            output.write_all(&response).await?;
             if self.has_failed {
                 break;
             }
@@ -125,39 +125,43 @@ impl Connection {
         request::read(&mut self.input, self.service.max_job_bytes).await
     }
 
-    async fn answer_and_record(&mut self, request: Request) -> EncodedResponse {
+    async fn handle_and_record(&mut self, request: Request) -> EncodedResponse {
         let counter = stats::counter(&request);
         let start = Instant::now();
         self.service.count(counter);
-        let answer = self.answer(request).await;
+        let response = self.handle(request).await;
         let metrics = &self.service.metrics;
         let name = counter.trim_start_matches("cmd-");
         metrics.observe(name, start.elapsed());
-        answer.unwrap_or_else(|failure| {
+        response.unwrap_or_else(|failure| {
             FAILED.emit(format_args!("request failed: {failure}"));
-            metrics.count_error(name, failure.answer());
+            metrics.count_error(name, failure.response());
             self.has_failed = !failure.is_backpressure();
-            line(failure.answer())
+            line(failure.response())
         })
     }
 
-    async fn answer(&mut self, request: Request) -> Result<EncodedResponse, Failure> {
+    async fn handle(&mut self, request: Request) -> Result<EncodedResponse, Failure> {
         let client = self.client;
         Ok(match request {
-            Request::Put(order, body) => {
+            Request::Put(schedule, body) => {
                 self.service.disk.admit()?;
-                let tube = self.change(|tubes| {
+                let tube = self.with_tubes(|tubes| {
                     tubes.is_producer = true;
                     tubes.used.clone()
                 });
                 let id = self
                     .service
-                    .propose(Command::Put { tube, order, body })
+                    .propose(Command::Put {
+                        tube,
+                        schedule,
+                        body,
+                    })
                     .await?;
                 line(&format!("INSERTED {}", id.unwrap_or_default()))
             }
             Request::Use(tube) => {
-                self.change(|tubes| tubes.used.clone_from(&tube));
+                self.with_tubes(|tubes| tubes.used.clone_from(&tube));
                 line(&format!("USING {tube}"))
             }
             Request::Reserve(seconds) => self.reserve(seconds).await?,
@@ -202,13 +206,13 @@ impl Connection {
                 self.execute(Command::Touch { client, id }, "TOUCHED")
                     .await?
             }
-            Request::Watch(tube) => self.change(|tubes| {
+            Request::Watch(tube) => self.with_tubes(|tubes| {
                 if !tubes.watched.contains(&tube) {
                     tubes.watched.push(tube);
                 }
                 line(&format!("WATCHING {}", tubes.watched.len()))
             }),
-            Request::Ignore(tube) => self.change(|tubes| {
+            Request::Ignore(tube) => self.with_tubes(|tubes| {
                 if tubes.watched == [tube.as_str()] {
                     return line("NOT_IGNORED");
                 }
@@ -229,7 +233,7 @@ impl Connection {
                     .await?
             }
             Request::Kick(bound) => {
-                let tube = self.change(|tubes| tubes.used.clone());
+                let tube = self.with_tubes(|tubes| tubes.used.clone());
                 let count = self.service.propose(Command::Kick { tube, bound }).await?;
                 line(&format!("KICKED {}", count.unwrap_or_default()))
             }
@@ -247,64 +251,68 @@ impl Connection {
             Request::StatsTube(tube) => list(stats::tube(&self.service, tube).await?),
             Request::Stats => list(Some(stats::all(&self.service).await?)),
             Request::ListTubes => list(Some(stats::tubes(&self.service).await?)),
-            Request::ListTubeUsed => self.change(|tubes| line(&format!("USING {}", tubes.used))),
+            Request::ListTubeUsed => {
+                self.with_tubes(|tubes| line(&format!("USING {}", tubes.used)))
+            }
             Request::ListTubesWatched => {
-                let watched = self.change(|tubes| tubes.watched.clone());
+                let watched = self.with_tubes(|tubes| tubes.watched.clone());
                 list(Some(stats::names(&watched)))
             }
             Request::Quit => Vec::new(),
         })
     }
 
-    /// Calls `change` with this client's tubes.
-    fn change<T>(&self, change: impl FnOnce(&mut Tubes) -> T) -> T {
-        let mut clients = self.service.clients.all();
-        change(
+    /// Calls `update` with this client's tubes.
+    fn with_tubes<T>(&self, update: impl FnOnce(&mut Tubes) -> T) -> T {
+        let mut clients = self.service.clients.lock();
+        update(
             clients
                 .get_mut(&self.client)
                 .expect("client should be registered"),
         )
     }
 
-    /// Proposes a command for one job. Responds with `done`, or with `NOT_FOUND` if the job is not
+    /// Proposes a command for one job. Responds with `success`, or with `NOT_FOUND` if the job is not
     /// available to this client.
-    async fn execute(&self, command: Command, done: &str) -> Result<EncodedResponse, Failure> {
+    async fn execute(&self, command: Command, success: &str) -> Result<EncodedResponse, Failure> {
         let found = self.service.propose(command).await?;
-        Ok(found.map_or_else(not_found, |_| line(done)))
+        Ok(found.map_or_else(not_found, |_| line(success)))
     }
 
-    async fn job(&self, word: &'static str, id: u64) -> Result<Option<EncodedResponse>, Failure> {
-        self.service.read(move |jobs| show(jobs, word, id)).await
+    async fn job(&self, status: &'static str, id: u64) -> Result<Option<EncodedResponse>, Failure> {
+        self.service
+            .read(move |jobs| encode_job(jobs, status, id))
+            .await
     }
 
     async fn peek(
         &self,
         first: impl Fn(&crate::tube::Tube) -> Option<u64> + Send + 'static,
     ) -> Result<EncodedResponse, Failure> {
-        let name = self.change(|tubes| tubes.used.clone());
-        let inspect = move |jobs: &Jobs| show(jobs, "FOUND", first(jobs.tube(&name)?)?);
+        let name = self.with_tubes(|tubes| tubes.used.clone());
+        let inspect = move |jobs: &Jobs| encode_job(jobs, "FOUND", first(jobs.tube(&name)?)?);
         Ok(self.service.read(inspect).await?.unwrap_or_else(not_found))
     }
 
     /// Waits for a job from the watched tubes, with an optional timeout in seconds.
     async fn reserve(&mut self, seconds: Option<u32>) -> Result<EncodedResponse, Failure> {
-        let end = seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
-        let tubes: Arc<[String]> = self.change(|tubes| {
+        let deadline = seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds.into()));
+        let tubes: Arc<[String]> = self.with_tubes(|tubes| {
             tubes.is_worker = true;
             tubes.watched.clone().into()
         });
         loop {
-            let id = match self.next_job(&tubes, end).await? {
+            let id = match self.next_job(&tubes, deadline).await? {
                 Ok(id) => id,
                 Err(reason) => return Ok(line(reason)),
             };
             let job = self
                 .service
                 .replica
-                .read_stale(move |machine| show(&machine.jobs, "RESERVED", id));
+                .read_stale(move |machine| encode_job(&machine.jobs, "RESERVED", id));
             // The job may no longer exist if its time to run (TTR) has expired.
-            if let Some(answer) = job.await?.value {
-                return Ok(answer);
+            if let Some(response) = job.await?.value {
+                return Ok(response);
             }
         }
     }
@@ -313,7 +321,7 @@ impl Connection {
     async fn next_job(
         &mut self,
         tubes: &Arc<[String]>,
-        end: Option<Instant>,
+        deadline: Option<Instant>,
     ) -> Result<Result<u64, &'static str>, Failure> {
         let client = self.client;
         let service = Arc::clone(&self.service);
@@ -338,38 +346,42 @@ impl Connection {
             }
         }
         // A waiting worker gets `DEADLINE_SOON` when one of its reserved jobs is about to time out.
-        let soon = async {
+        let deadline_soon = async {
             match earliest_deadline {
                 Some(time) => {
-                    let left = time.saturating_sub(service.time() + SECOND);
-                    sleep(Duration::from_nanos(left)).await;
+                    let remaining = time.saturating_sub(service.time() + SECOND);
+                    sleep(Duration::from_nanos(remaining)).await;
                 }
                 None => std::future::pending().await,
             }
         };
-        let ends = async {
-            match end {
-                Some(end) => sleep_until(end).await,
+        let timeout = async {
+            match deadline {
+                Some(deadline) => sleep_until(deadline).await,
                 None => std::future::pending().await,
             }
         };
-        let mut place = service.line.join(client, Arc::clone(tubes));
+        let mut ticket = service.wait_queue.join(client, Arc::clone(tubes));
         let reason = tokio::select! {
             biased;
-            id = place.job() => return Ok(Ok(id?)),
+            id = ticket.job() => return Ok(Ok(id?)),
             isolated = until_isolated(&service.replica) => return Err(isolated.into()),
-            () = soon => "DEADLINE_SOON",
-            () = ends => "TIMED_OUT",
+            () = deadline_soon => "DEADLINE_SOON",
+            () = timeout => "TIMED_OUT",
             // The connection is closing, so the response is irrelevant.
             _ = shutdown::unless_draining(disconnected(&mut self.input)) => "TIMED_OUT",
         };
-        Ok(place.give_up().await?.ok_or(reason))
+        Ok(ticket.cancel().await?.ok_or(reason))
     }
 }
 
 /// Completes when the client closes the connection.
 async fn disconnected(input: &mut (impl AsyncBufRead + Unpin)) {
-    if input.fill_buf().await.is_ok_and(|more| !more.is_empty()) {
+    if input
+        .fill_buf()
+        .await
+        .is_ok_and(|buffer| !buffer.is_empty())
+    {
         std::future::pending().await
     }
 }
@@ -382,12 +394,12 @@ fn not_found() -> EncodedResponse {
     line("NOT_FOUND")
 }
 
-fn show(jobs: &Jobs, word: &str, id: u64) -> Option<EncodedResponse> {
+fn encode_job(jobs: &Jobs, status: &str, id: u64) -> Option<EncodedResponse> {
     let body = &jobs.get(id)?.body;
-    let mut answer = line(&format!("{word} {id} {}", body.len()));
-    answer.extend_from_slice(body);
-    answer.extend_from_slice(b"\r\n");
-    Some(answer)
+    let mut response = line(&format!("{status} {id} {}", body.len()));
+    response.extend_from_slice(body);
+    response.extend_from_slice(b"\r\n");
+    Some(response)
 }
 
 /// Encodes a YAML response.

@@ -22,7 +22,7 @@ const SEGMENT_BYTES: u64 = 8 << 20;
 /// the last snapshot, clamped to this range.
 const GROWTH_BYTES: RangeInclusive<usize> = 4 << 20..=64 << 20;
 /// Snapshots up to this size are not replaced just to reclaim disk space.
-const KEPT_BYTES: usize = 16 << 20;
+const RECLAIM_THRESHOLD_BYTES: usize = 16 << 20;
 /// The interval between checks of the backlog size.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -38,7 +38,7 @@ pub fn config() -> Config {
 pub async fn reclaim_space(service: Arc<Service>, peak_bytes: Arc<AtomicUsize>) {
     while service.replica.status().stopped.is_none() {
         sleep(POLL_INTERVAL).await;
-        let Ok(found) = service
+        let Ok(read) = service
             .replica
             .read_stale(|machine| machine.jobs.bytes())
             .await
@@ -46,10 +46,13 @@ pub async fn reclaim_space(service: Arc<Service>, peak_bytes: Arc<AtomicUsize>) 
             continue;
         };
         let peak = peak_bytes.load(Relaxed);
-        let bytes = found.value;
+        let bytes = read.value;
         // If replacing the snapshots fails, the peak size is not reset, so the next iteration tries
         // again.
-        if peak > KEPT_BYTES && bytes < peak / 4 && replace_snapshots(&service).await.is_ok() {
+        if peak > RECLAIM_THRESHOLD_BYTES
+            && bytes < peak / 4
+            && replace_snapshots(&service).await.is_ok()
+        {
             peak_bytes.store(bytes, Relaxed);
         }
     }

@@ -79,7 +79,7 @@ pub struct Job {
     pub tube: String,
     /// The scheduling parameters.
     #[serde(rename = "o")]
-    pub order: Schedule,
+    pub schedule: Schedule,
     /// The opaque payload.
     #[serde(rename = "b")]
     pub body: Bytes,
@@ -88,16 +88,16 @@ pub struct Job {
     pub created: Time,
     /// The current state.
     #[serde(rename = "p")]
-    pub place: JobState,
+    pub state: JobState,
     /// The event counters.
     #[serde(rename = "h", default, skip_serializing_if = "is_default")]
-    pub history: JobCounters,
+    pub counters: JobCounters,
 }
 
 impl Job {
     /// Returns the deadline of a reservation that starts at `now`.
     pub fn reservation_deadline(&self, now: Time) -> Time {
-        now + Time::from(self.order.time_to_run.max(1)) * SECOND
+        now + Time::from(self.schedule.time_to_run.max(1)) * SECOND
     }
 }
 

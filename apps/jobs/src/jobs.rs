@@ -13,7 +13,7 @@ use crate::job::{Client, Job, JobCounters, JobState, SECOND, Schedule, Time};
 use crate::tube::Tube;
 
 /// Idle tubes and their statistics are dropped each time this number of jobs has been added.
-const FORGET_EVERY: u64 = 10_000;
+const IDLE_TUBE_SWEEP_INTERVAL: u64 = 10_000;
 
 /// The size of a job in a snapshot, excluding its tube name and body.
 const JOB_BYTES: usize = 50;
@@ -22,7 +22,7 @@ const JOB_BYTES: usize = 50;
 pub type Reservation = (Client, Time, u64);
 
 /// Returns the range of a client's reservations.
-pub fn held_by(client: Client) -> RangeInclusive<Reservation> {
+pub fn reservations_of(client: Client) -> RangeInclusive<Reservation> {
     (client, 0, 0)..=(client, Time::MAX, u64::MAX)
 }
 
@@ -42,7 +42,8 @@ pub struct Jobs {
     /// The number of reservations that have timed out.
     pub timeouts: u64,
     /// A counter that increases whenever a job may have become available to a waiting client.
-    pub chances: u64,
+    #[serde(rename = "chances")]
+    pub wakeups: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -56,23 +57,23 @@ enum Timer {
 impl Jobs {
     /// Fires all timers that are due at `now`.
     pub fn advance(&mut self, now: Time) {
-        while let Some((time, ending)) = self.deadlines.get_min().cloned() {
+        while let Some((time, timer)) = self.deadlines.get_min().cloned() {
             if time > now {
                 return;
             }
-            match &ending {
+            match &timer {
                 Timer::Job(id) => {
                     let mut job = self.take(*id).expect("job with a deadline should exist");
-                    if let JobState::Reserved(..) = job.place {
-                        job.history.timeouts = job.history.timeouts.saturating_add(1);
+                    if let JobState::Reserved(..) = job.state {
+                        job.counters.timeouts = job.counters.timeouts.saturating_add(1);
                         self.timeouts += 1;
                     }
                     self.insert(*id, job, JobState::Ready);
                 }
                 Timer::Pause(tube) => {
                     self.tubes[tube].pause = None;
-                    self.deadlines.remove(&(time, ending));
-                    self.chances += 1;
+                    self.deadlines.remove(&(time, timer));
+                    self.wakeups += 1;
                 }
             }
         }
@@ -84,25 +85,25 @@ impl Jobs {
     }
 
     /// Adds a job and returns its ID.
-    pub fn put(&mut self, now: Time, tube: String, order: Schedule, body: Bytes) -> u64 {
+    pub fn put(&mut self, now: Time, tube: String, schedule: Schedule, body: Bytes) -> u64 {
         self.last_id += 1;
-        if self.last_id.is_multiple_of(FORGET_EVERY) {
+        if self.last_id.is_multiple_of(IDLE_TUBE_SWEEP_INTERVAL) {
             let tubes = self.tubes.iter().filter(|(_, tube)| !tube.is_idle());
             self.tubes = tubes
                 .map(|(name, tube)| (name.clone(), tube.clone()))
                 .collect();
         }
-        let place = after(now, order.delay);
+        let state = initial_state(now, schedule.delay);
         let job = Job {
             tube,
-            order,
+            schedule,
             body,
             created: now,
-            place,
-            history: JobCounters::default(),
+            state,
+            counters: JobCounters::default(),
         };
         self.tubes.entry(job.tube.clone()).or_default().total_jobs += 1;
-        self.insert(self.last_id, job, place);
+        self.insert(self.last_id, job, state);
         self.last_id
     }
 
@@ -115,20 +116,20 @@ impl Jobs {
 
     /// Reserves the given job, unless it is already reserved.
     pub fn reserve_job(&mut self, now: Time, client: Client, id: u64) -> Option<u64> {
-        let mut job = self.take_if(id, |place| !matches!(place, JobState::Reserved(..)))?;
-        job.history.reserves = job.history.reserves.saturating_add(1);
-        let until = job.reservation_deadline(now);
-        self.insert(id, job, JobState::Reserved(client, until));
+        let mut job = self.take_if(id, |state| !matches!(state, JobState::Reserved(..)))?;
+        job.counters.reserves = job.counters.reserves.saturating_add(1);
+        let deadline = job.reservation_deadline(now);
+        self.insert(id, job, JobState::Reserved(client, deadline));
         Some(id)
     }
 
     /// Deletes a job, unless another client has reserved it.
     pub fn delete(&mut self, client: Client, id: u64) -> Option<u64> {
-        let is_free = |place| match place {
-            JobState::Reserved(by, _) => by == client,
+        let may_delete = |state| match state {
+            JobState::Reserved(holder, _) => holder == client,
             _ => true,
         };
-        let job = self.take_if(id, is_free)?;
+        let job = self.take_if(id, may_delete)?;
         self.tubes[&job.tube].deletes += 1;
         Some(id)
     }
@@ -143,17 +144,17 @@ impl Jobs {
         delay: u32,
     ) -> Option<u64> {
         let mut job = self.take_reserved(client, id)?;
-        job.history.releases = job.history.releases.saturating_add(1);
-        (job.order.priority, job.order.delay) = (priority, delay);
-        self.insert(id, job, after(now, delay));
+        job.counters.releases = job.counters.releases.saturating_add(1);
+        (job.schedule.priority, job.schedule.delay) = (priority, delay);
+        self.insert(id, job, initial_state(now, delay));
         Some(id)
     }
 
     /// Buries a reserved job.
     pub fn bury(&mut self, client: Client, id: u64, priority: u32) -> Option<u64> {
         let mut job = self.take_reserved(client, id)?;
-        job.history.buries = job.history.buries.saturating_add(1);
-        job.order.priority = priority;
+        job.counters.buries = job.counters.buries.saturating_add(1);
+        job.schedule.priority = priority;
         self.burials += 1;
         self.insert(id, job, JobState::Buried(self.burials));
         Some(id)
@@ -162,8 +163,8 @@ impl Jobs {
     /// Restarts the time-to-run (TTR) timer of a reserved job.
     pub fn touch(&mut self, now: Time, client: Client, id: u64) -> Option<u64> {
         let job = self.take_reserved(client, id)?;
-        let until = job.reservation_deadline(now);
-        self.insert(id, job, JobState::Reserved(client, until));
+        let deadline = job.reservation_deadline(now);
+        self.insert(id, job, JobState::Reserved(client, deadline));
         Some(id)
     }
 
@@ -173,12 +174,12 @@ impl Jobs {
         let Some(tube) = self.tubes.get(tube) else {
             return 0;
         };
-        let aside = if tube.buried.is_empty() {
+        let kickable = if tube.buried.is_empty() {
             &tube.delayed
         } else {
             &tube.buried
         };
-        let ids: Vec<u64> = aside
+        let ids: Vec<u64> = kickable
             .iter()
             .take(bound as usize)
             .map(|(_, id)| *id)
@@ -188,9 +189,9 @@ impl Jobs {
 
     /// Makes a buried or delayed job ready.
     pub fn kick_job(&mut self, id: u64) -> Option<u64> {
-        let is_aside = |place| matches!(place, JobState::Buried(_) | JobState::Delayed(_));
-        let mut job = self.take_if(id, is_aside)?;
-        job.history.kicks = job.history.kicks.saturating_add(1);
+        let is_kickable = |state| matches!(state, JobState::Buried(_) | JobState::Delayed(_));
+        let mut job = self.take_if(id, is_kickable)?;
+        job.counters.kicks = job.counters.kicks.saturating_add(1);
         self.insert(id, job, JobState::Ready);
         Some(id)
     }
@@ -199,14 +200,14 @@ impl Jobs {
     pub fn pause(&mut self, now: Time, name: String, seconds: u32) {
         let tube = self.tubes.entry(name.clone()).or_default();
         tube.pauses += 1;
-        let until = now + Time::from(seconds) * SECOND;
-        let pause = (seconds > 0).then_some((until, seconds));
+        let deadline = now + Time::from(seconds) * SECOND;
+        let pause = (seconds > 0).then_some((deadline, seconds));
         if let Some((before, _)) = std::mem::replace(&mut tube.pause, pause) {
             self.deadlines.remove(&(before, Timer::Pause(name.clone())));
         }
         match pause {
-            Some(_) => drop(self.deadlines.insert((until, Timer::Pause(name)))),
-            None => self.chances += 1,
+            Some(_) => drop(self.deadlines.insert((deadline, Timer::Pause(name)))),
+            None => self.wakeups += 1,
         }
     }
 
@@ -217,7 +218,7 @@ impl Jobs {
                 replica,
                 connection: u64::MAX,
             };
-            self.reserved.get_next(held_by(last).end())
+            self.reserved.get_next(reservations_of(last).end())
         };
         let replica = |(client, ..): &Reservation| client.replica;
         let first = self.reserved.get_min().map(replica);
@@ -238,7 +239,7 @@ impl Jobs {
     /// a job after a number of reservations.
     pub fn revoke(&mut self, clients: impl RangeBounds<Reservation> + Clone) {
         for (.., id) in self.reserved.range(clients.clone()) {
-            let reserves = &mut self.jobs[id].history.reserves;
+            let reserves = &mut self.jobs[id].counters.reserves;
             *reserves = reserves.saturating_sub(1);
         }
         self.leave(clients);
@@ -247,13 +248,13 @@ impl Jobs {
     fn take_reserved(&mut self, client: Client, id: u64) -> Option<Job> {
         self.take_if(
             id,
-            |place| matches!(place, JobState::Reserved(by, _) if by == client),
+            |state| matches!(state, JobState::Reserved(holder, _) if holder == client),
         )
     }
 
-    fn take_if(&mut self, id: u64, has_place: impl Fn(JobState) -> bool) -> Option<Job> {
+    fn take_if(&mut self, id: u64, predicate: impl Fn(JobState) -> bool) -> Option<Job> {
         let job = self.jobs.get(&id)?;
-        if has_place(job.place) {
+        if predicate(job.state) {
             self.take(id)
         } else {
             None
@@ -265,25 +266,27 @@ impl Jobs {
         let job = *self.jobs.remove(&id)?;
         self.bytes -= job_bytes(&job);
         self.tubes[&job.tube].remove(id, &job);
-        if let Some(time) = job.place.deadline() {
+        if let Some(time) = job.state.deadline() {
             self.deadlines.remove(&(time, Timer::Job(id)));
         }
-        if let JobState::Reserved(client, until) = job.place {
-            self.reserved.remove(&(client, until, id));
+        if let JobState::Reserved(client, deadline) = job.state {
+            self.reserved.remove(&(client, deadline, id));
         }
         Some(job)
     }
 
-    fn insert(&mut self, id: u64, mut job: Job, place: JobState) {
-        job.place = place;
+    fn insert(&mut self, id: u64, mut job: Job, state: JobState) {
+        job.state = state;
         self.bytes += job_bytes(&job);
         self.tubes[&job.tube].insert(id, &job);
-        if let Some(time) = place.deadline() {
+        if let Some(time) = state.deadline() {
             self.deadlines.insert((time, Timer::Job(id)));
         }
-        match place {
-            JobState::Reserved(client, until) => drop(self.reserved.insert((client, until, id))),
-            JobState::Ready => self.chances += 1,
+        match state {
+            JobState::Reserved(client, deadline) => {
+                self.reserved.insert((client, deadline, id));
+            }
+            JobState::Ready => self.wakeups += 1,
             JobState::Delayed(_) | JobState::Buried(_) => {}
         }
         self.jobs.insert(id, Box::new(job));
@@ -320,7 +323,7 @@ impl Jobs {
 
     /// Returns the earliest deadline among the client's reserved jobs.
     pub fn earliest_deadline(&self, client: Client) -> Option<Time> {
-        let first = self.reserved.range(held_by(client)).next();
+        let first = self.reserved.range(reservations_of(client)).next();
         first.map(|(_, deadline, _)| *deadline)
     }
 
@@ -331,16 +334,16 @@ impl Jobs {
             let tube = self.tubes.get(tube).filter(|tube| tube.pause.is_none());
             tube.map_or(0, |tube| tube.ready.len())
         };
-        let mut left = HashMap::new();
+        let mut remaining = HashMap::new();
         let mut has_job = |tube| {
-            let left: &mut usize = left.entry(tube).or_insert_with(|| ready(tube));
-            let is_left = *left > 0;
-            *left -= usize::from(is_left);
-            is_left
+            let remaining: &mut usize = remaining.entry(tube).or_insert_with(|| ready(tube));
+            let is_available = *remaining > 0;
+            *remaining -= usize::from(is_available);
+            is_available
         };
-        let served = waiting.iter().enumerate();
-        let served = served.filter(|(_, tubes)| tubes.iter().any(|tube| has_job(tube.as_str())));
-        served.map(|(at, _)| at).collect()
+        let matched = waiting.iter().enumerate();
+        let matched = matched.filter(|(_, tubes)| tubes.iter().any(|tube| has_job(tube.as_str())));
+        matched.map(|(index, _)| index).collect()
     }
 }
 
@@ -348,7 +351,7 @@ fn job_bytes(job: &Job) -> usize {
     JOB_BYTES + job.tube.len() + job.body.len()
 }
 
-fn after(now: Time, delay: u32) -> JobState {
+fn initial_state(now: Time, delay: u32) -> JobState {
     match delay {
         0 => JobState::Ready,
         delay => JobState::Delayed(now + Time::from(delay) * SECOND),
@@ -368,12 +371,12 @@ mod tests {
             connection,
         };
         for (connection, time_to_run) in [(1, 1), (3, 9), (3, 4), (3, 7), (4, 2)] {
-            let order = Schedule {
+            let schedule = Schedule {
                 priority: 0,
                 delay: 0,
                 time_to_run,
             };
-            let id = jobs.put(0, "mail".to_owned(), order, Bytes::new());
+            let id = jobs.put(0, "mail".to_owned(), schedule, Bytes::new());
             jobs.reserve_job(0, client(connection), id).unwrap();
         }
         jobs.touch(4 * SECOND, client(3), 3).unwrap();
@@ -385,34 +388,34 @@ mod tests {
     #[test]
     fn maximum_values_do_not_overflow() {
         let mut jobs = Jobs::default();
-        let most = u32::MAX;
+        let max = u32::MAX;
         let now = i64::MAX as Time;
         let client = Client {
             replica: 1,
             connection: 1,
         };
-        let order = Schedule {
-            priority: most,
-            delay: most,
-            time_to_run: most,
+        let schedule = Schedule {
+            priority: max,
+            delay: max,
+            time_to_run: max,
         };
-        let id = jobs.put(now, "mail".to_owned(), order, Bytes::new());
-        let history = JobCounters {
-            reserves: most,
-            timeouts: most,
-            releases: most,
-            buries: most,
-            kicks: most,
+        let id = jobs.put(now, "mail".to_owned(), schedule, Bytes::new());
+        let counters = JobCounters {
+            reserves: max,
+            timeouts: max,
+            releases: max,
+            buries: max,
+            kicks: max,
         };
-        jobs.jobs[&id].history = history;
-        jobs.pause(now, "mail".to_owned(), most);
+        jobs.jobs[&id].counters = counters;
+        jobs.pause(now, "mail".to_owned(), max);
         jobs.reserve_job(now, client, id).unwrap();
-        jobs.release(now, client, id, most, most).unwrap();
+        jobs.release(now, client, id, max, max).unwrap();
         jobs.reserve_job(now, client, id).unwrap();
-        jobs.bury(client, id, most).unwrap();
-        assert_eq!(jobs.kick("mail", most), 1);
+        jobs.bury(client, id, max).unwrap();
+        assert_eq!(jobs.kick("mail", max), 1);
         jobs.reserve_job(now, client, id).unwrap();
         jobs.advance(Time::MAX);
-        assert_eq!((jobs.timeouts, jobs.jobs[&id].history), (1, history));
+        assert_eq!((jobs.timeouts, jobs.jobs[&id].counters), (1, counters));
     }
 }

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::job::{Client, Schedule, Time};
-use crate::jobs::{Jobs, held_by};
+use crate::jobs::{Jobs, reservations_of};
 
 /// A replicated command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -22,7 +22,8 @@ pub enum Command {
     /// Adds a job. The response is its ID.
     Put {
         tube: String,
-        order: Schedule,
+        #[serde(rename = "order")]
+        schedule: Schedule,
         body: Bytes,
     },
     /// Reserves the next job from these tubes. The response is its ID.
@@ -70,7 +71,7 @@ pub enum Command {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Availability {
     /// Changes whenever a job may have become available.
-    pub chances: u64,
+    pub wakeups: u64,
 }
 
 /// The state machine.
@@ -90,7 +91,7 @@ pub struct LocalState {
     /// Answers the other replicas' queries about disk space.
     pub disk: DiskSpace,
     /// Wakes the clients that are waiting for a job.
-    pub news: watch::Sender<Availability>,
+    pub availability: watch::Sender<Availability>,
     /// The highest value of [`Jobs::bytes`] since the last reset. This value is an upper bound on
     /// the size of the snapshots.
     pub peak_bytes: Arc<AtomicUsize>,
@@ -108,12 +109,12 @@ impl Machine {
     fn publish(&self) {
         let Self { jobs, local, .. } = self;
         local.peak_bytes.fetch_max(jobs.bytes(), Ordering::Relaxed);
-        let news = Availability {
-            chances: jobs.chances,
+        let availability = Availability {
+            wakeups: jobs.wakeups,
         };
         local
-            .news
-            .send_if_modified(|old| std::mem::replace(old, news) != news);
+            .availability
+            .send_if_modified(|old| std::mem::replace(old, availability) != availability);
     }
 }
 
@@ -129,11 +130,11 @@ impl StateMachine for Machine {
     fn apply(&mut self, command: Command, context: &Context) -> Option<u64> {
         let now = unix_nanos(context.time);
         self.jobs.advance(now);
-        let answer = execute(&mut self.jobs, now, command);
-        let sum = self.digest.rotate_left(7) ^ answer.unwrap_or(u64::MAX);
+        let response = execute(&mut self.jobs, now, command);
+        let sum = self.digest.rotate_left(7) ^ response.unwrap_or(u64::MAX);
         self.digest = sum.wrapping_mul(0x9E37_79B9_7F4A_7C15);
         self.publish();
-        answer
+        response
     }
 
     fn next_deadline(&self) -> Option<SystemTime> {
@@ -184,7 +185,11 @@ impl Recoverable for Machine {
 
 fn execute(jobs: &mut Jobs, now: Time, command: Command) -> Option<u64> {
     match command {
-        Command::Put { tube, order, body } => Some(jobs.put(now, tube, order, body)),
+        Command::Put {
+            tube,
+            schedule,
+            body,
+        } => Some(jobs.put(now, tube, schedule, body)),
         Command::Reserve { client, tubes } => jobs.reserve(now, client, &tubes),
         Command::ReserveJob { client, id } => jobs.reserve_job(now, client, id),
         Command::Delete { client, id } => jobs.delete(client, id),
@@ -211,18 +216,18 @@ fn execute(jobs: &mut Jobs, now: Time, command: Command) -> Option<u64> {
             is_replica_failure,
         } => {
             if is_replica_failure {
-                jobs.revoke(held_by(client));
+                jobs.revoke(reservations_of(client));
             } else {
-                jobs.leave(held_by(client));
+                jobs.leave(reservations_of(client));
             }
             None
         }
         Command::Start { first } => {
-            let begin = Client {
+            let oldest = Client {
                 connection: 0,
                 ..first
             };
-            jobs.revoke((begin, 0, 0)..(first, 0, 0));
+            jobs.revoke((oldest, 0, 0)..(first, 0, 0));
             None
         }
         Command::Nothing => None,
@@ -242,7 +247,7 @@ mod tests {
         };
         let put = |priority| Command::Put {
             tube: "mail".into(),
-            order: Schedule {
+            schedule: Schedule {
                 priority,
                 delay: 0,
                 time_to_run: 60,

@@ -13,7 +13,7 @@ const TUBE_BYTES_MAX: usize = 200;
 /// The prefixes of HTTP lines and of a TLS handshake. Any website can make a browser send such data
 /// to the client port, followed by arbitrary commands. The `Host:` prefix detects HTTP requests
 /// that use other methods.
-const FOREIGN: [&[u8]; 7] = [
+const FOREIGN_PREFIXES: [&[u8]; 7] = [
     b"GET ",
     b"HEAD ",
     b"POST ",
@@ -72,7 +72,7 @@ pub enum Malformed {
 
 impl Malformed {
     /// Returns the protocol's error response.
-    pub fn answer(self) -> &'static str {
+    pub fn response(self) -> &'static str {
         match self {
             Self::BadFormat => "BAD_FORMAT",
             Self::UnknownCommand => "UNKNOWN_COMMAND",
@@ -111,18 +111,20 @@ pub async fn read(
     let line = String::from_utf8_lossy(&line);
     let words: Vec<&str> = line.split(' ').collect();
     if let ["put", priority, delay, time_to_run, bytes] = words[..] {
-        let order = order(priority, delay, time_to_run);
-        let (Some(order), Some(bytes)) = (order, number(bytes)) else {
+        let schedule = schedule(priority, delay, time_to_run);
+        let (Some(schedule), Some(bytes)) = (schedule, number(bytes)) else {
             return Ok(Some(Err(Malformed::BadFormat)));
         };
         let body = read_body(input, bytes, max_job_bytes).await?;
-        return Ok(Some(body.map(|body| Request::Put(order, body))));
+        return Ok(Some(body.map(|body| Request::Put(schedule, body))));
     }
     Ok(Some(parse(&words)))
 }
 
 fn is_foreign(line: &[u8]) -> bool {
-    FOREIGN.iter().any(|begin| line.starts_with(begin))
+    FOREIGN_PREFIXES
+        .iter()
+        .any(|prefix| line.starts_with(prefix))
 }
 
 /// Skips the rest of a line. Returns `false` if the connection closes first.
@@ -228,7 +230,7 @@ const COMMANDS: [&str; 25] = [
     "quit",
 ];
 
-fn order(priority: &str, delay: &str, time_to_run: &str) -> Option<Schedule> {
+fn schedule(priority: &str, delay: &str, time_to_run: &str) -> Option<Schedule> {
     Some(Schedule {
         priority: number(priority)?,
         delay: number(delay)?,

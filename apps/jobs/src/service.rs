@@ -36,9 +36,9 @@ pub struct Service {
     /// Decides whether there is space for new jobs.
     pub disk: DiskSpace,
     /// Signals that jobs may be available.
-    pub news: watch::Receiver<Availability>,
+    pub availability: watch::Receiver<Availability>,
     /// The clients that are waiting for a job.
-    pub line: WaitQueue,
+    pub wait_queue: WaitQueue,
     /// The connected clients.
     pub clients: Clients,
     /// The request counts by command.
@@ -68,7 +68,7 @@ pub enum Failure {
 
 impl Failure {
     /// Returns the protocol's error response.
-    pub fn answer(&self) -> &'static str {
+    pub fn response(&self) -> &'static str {
         match self {
             Self::DiskFull(_) | Self::Change(ProposeError::Unavailable(Unavailable::DiskFull)) => {
                 "OUT_OF_MEMORY"
@@ -118,8 +118,8 @@ impl Service {
             archiving,
             metrics,
             disk: local.disk,
-            news: local.news.subscribe(),
-            line: WaitQueue::default(),
+            availability: local.availability.subscribe(),
+            wait_queue: WaitQueue::default(),
             clients: Clients::new(first),
             requests: Mutex::default(),
             max_job_bytes,

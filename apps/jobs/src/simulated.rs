@@ -14,7 +14,7 @@ fn command(chance: &mut Chance<'_>) -> Command {
     let tube = ["a", "b"][chance.below(2) as usize].to_owned();
     let priority = chance.below(3) as u32;
     let delay = chance.below(3) as u32;
-    let order = Schedule {
+    let schedule = Schedule {
         priority,
         delay,
         time_to_run: 1 + chance.below(4) as u32,
@@ -22,7 +22,7 @@ fn command(chance: &mut Chance<'_>) -> Command {
     match chance.below(14) {
         0..=3 => Command::Put {
             tube,
-            order,
+            schedule,
             body: vec![0; id as usize].into(),
         },
         4..=6 => Command::Reserve {

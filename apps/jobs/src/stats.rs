@@ -90,11 +90,11 @@ impl Yaml {
 
 /// Formats names as a YAML list.
 pub fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
-    let mut page = Yaml::new();
+    let mut yaml = Yaml::new();
     names
         .into_iter()
-        .for_each(|name| page.0 += &format!("- {name}\n"));
-    page.0
+        .for_each(|name| yaml.0 += &format!("- {name}\n"));
+    yaml.0
 }
 
 /// Lists the tubes that have jobs or are used by this replica's clients.
@@ -138,44 +138,44 @@ pub async fn job(service: &Service, id: u64) -> Result<Option<String>, Failure> 
         return Ok(None);
     };
     let now = service.time();
-    let state = match job.place {
+    let state = match job.state {
         JobState::Ready => "ready",
         JobState::Delayed(_) => "delayed",
         JobState::Reserved(..) => "reserved",
         JobState::Buried(_) => "buried",
     };
-    let mut page = Yaml::new();
-    page.add("id", id);
-    page.add("tube", &job.tube);
-    page.add("state", state);
-    page.add("pri", job.order.priority);
-    page.add("age", seconds(now, job.created));
-    page.add("delay", job.order.delay);
-    page.add("ttr", job.order.time_to_run);
-    page.add(
+    let mut yaml = Yaml::new();
+    yaml.add("id", id);
+    yaml.add("tube", &job.tube);
+    yaml.add("state", state);
+    yaml.add("pri", job.schedule.priority);
+    yaml.add("age", seconds(now, job.created));
+    yaml.add("delay", job.schedule.delay);
+    yaml.add("ttr", job.schedule.time_to_run);
+    yaml.add(
         "time-left",
-        job.place.deadline().map_or(0, |end| seconds(end, now)),
+        job.state.deadline().map_or(0, |end| seconds(end, now)),
     );
-    page.add("file", 0);
-    page.add("reserves", job.history.reserves);
-    page.add("timeouts", job.history.timeouts);
-    page.add("releases", job.history.releases);
-    page.add("buries", job.history.buries);
-    page.add("kicks", job.history.kicks);
-    Ok(Some(page.0))
+    yaml.add("file", 0);
+    yaml.add("reserves", job.counters.reserves);
+    yaml.add("timeouts", job.counters.timeouts);
+    yaml.add("releases", job.counters.releases);
+    yaml.add("buries", job.counters.buries);
+    yaml.add("kicks", job.counters.kicks);
+    Ok(Some(yaml.0))
 }
 
-fn seconds(end: Time, begin: Time) -> Time {
-    end.saturating_sub(begin) / SECOND
+fn seconds(end: Time, start: Time) -> Time {
+    end.saturating_sub(start) / SECOND
 }
 
-fn add_jobs(page: &mut Yaml, tubes: &[&Tube]) {
+fn add_jobs(yaml: &mut Yaml, tubes: &[&Tube]) {
     let sum = |count: fn(&Tube) -> usize| -> usize { tubes.iter().map(|tube| count(tube)).sum() };
-    page.add("current-jobs-urgent", sum(|tube| tube.urgent as usize));
-    page.add("current-jobs-ready", sum(|tube| tube.ready.len()));
-    page.add("current-jobs-reserved", sum(|tube| tube.reserved as usize));
-    page.add("current-jobs-delayed", sum(|tube| tube.delayed.len()));
-    page.add("current-jobs-buried", sum(|tube| tube.buried.len()));
+    yaml.add("current-jobs-urgent", sum(|tube| tube.urgent as usize));
+    yaml.add("current-jobs-ready", sum(|tube| tube.ready.len()));
+    yaml.add("current-jobs-reserved", sum(|tube| tube.reserved as usize));
+    yaml.add("current-jobs-delayed", sum(|tube| tube.delayed.len()));
+    yaml.add("current-jobs-buried", sum(|tube| tube.buried.len()));
 }
 
 /// Returns the statistics of a tube.
@@ -186,13 +186,13 @@ pub async fn tube(service: &Service, name: String) -> Result<Option<String>, Fai
     if !tube_exists(service, &name).await? {
         return Ok(None);
     }
-    let looked = name.clone();
+    let key = name.clone();
     let tube = service
-        .read(move |jobs| jobs.tube(&looked).cloned())
+        .read(move |jobs| jobs.tube(&key).cloned())
         .await?
         .unwrap_or_default();
     let (using, watching) = {
-        let clients = service.clients.all();
+        let clients = service.clients.lock();
         let using = clients.values().filter(|tubes| tubes.used == name).count();
         (
             using,
@@ -202,22 +202,22 @@ pub async fn tube(service: &Service, name: String) -> Result<Option<String>, Fai
                 .count(),
         )
     };
-    let mut page = Yaml::new();
-    page.add("name", &name);
-    add_jobs(&mut page, &[&tube]);
-    page.add("total-jobs", tube.total_jobs);
-    page.add("current-using", using);
-    page.add("current-watching", watching);
-    page.add("current-waiting", service.line.count(Some(&name)));
-    page.add("cmd-delete", tube.deletes);
-    page.add("cmd-pause-tube", tube.pauses);
-    page.add("pause", tube.pause.map_or(0, |(_, seconds)| seconds));
-    page.add(
+    let mut yaml = Yaml::new();
+    yaml.add("name", &name);
+    add_jobs(&mut yaml, &[&tube]);
+    yaml.add("total-jobs", tube.total_jobs);
+    yaml.add("current-using", using);
+    yaml.add("current-watching", watching);
+    yaml.add("current-waiting", service.wait_queue.count(Some(&name)));
+    yaml.add("cmd-delete", tube.deletes);
+    yaml.add("cmd-pause-tube", tube.pauses);
+    yaml.add("pause", tube.pause.map_or(0, |(_, seconds)| seconds));
+    yaml.add(
         "pause-time-left",
         tube.pause
             .map_or(0, |(end, _)| seconds(end, service.time())),
     );
-    Ok(Some(page.0))
+    Ok(Some(yaml.0))
 }
 
 /// Returns the statistics of the cluster and of this replica.
@@ -226,33 +226,33 @@ pub async fn tube(service: &Service, name: String) -> Result<Option<String>, Fai
 /// Returns an error if the cluster is unavailable.
 pub async fn all(service: &Service) -> Result<String, Failure> {
     let names = service.clients.tubes();
-    let page = move |jobs: &crate::jobs::Jobs| {
-        let mut page = Yaml::new();
+    let inspect = move |jobs: &crate::jobs::Jobs| {
+        let mut yaml = Yaml::new();
         let tubes: Vec<&Tube> = jobs.tubes().map(|(_, tube)| tube).collect();
-        add_jobs(&mut page, &tubes);
+        add_jobs(&mut yaml, &tubes);
         let others = names
             .iter()
             .filter(|name| jobs.tube(name).is_none_or(Tube::is_idle));
         (
-            page,
+            yaml,
             jobs.timeouts,
             jobs.total(),
             tubes.len() + others.count(),
         )
     };
-    let (mut page, timeouts, total, tubes) = service.read(page).await?;
+    let (mut yaml, timeouts, total, tubes) = service.read(inspect).await?;
     {
         let requests = service.requests.lock();
         for counter in COUNTERS {
-            page.add(counter, requests.get(counter).unwrap_or(&0));
+            yaml.add(counter, requests.get(counter).unwrap_or(&0));
         }
     }
-    page.add("job-timeouts", timeouts);
-    page.add("total-jobs", total);
-    page.add("max-job-size", service.max_job_bytes);
-    page.add("current-tubes", tubes);
+    yaml.add("job-timeouts", timeouts);
+    yaml.add("total-jobs", total);
+    yaml.add("max-job-size", service.max_job_bytes);
+    yaml.add("current-tubes", tubes);
     let (connections, producers, workers) = {
-        let clients = service.clients.all();
+        let clients = service.clients.lock();
         let producers = clients.values().filter(|tubes| tubes.is_producer).count();
         (
             clients.len(),
@@ -260,16 +260,16 @@ pub async fn all(service: &Service) -> Result<String, Failure> {
             clients.values().filter(|tubes| tubes.is_worker).count(),
         )
     };
-    page.add("current-connections", connections);
-    page.add("current-producers", producers);
-    page.add("current-workers", workers);
-    page.add("current-waiting", service.line.count(None));
-    page.add("total-connections", service.clients.total());
-    add_process(&mut page);
-    page.add("uptime", service.started_at.elapsed().as_secs());
+    yaml.add("current-connections", connections);
+    yaml.add("current-producers", producers);
+    yaml.add("current-workers", workers);
+    yaml.add("current-waiting", service.wait_queue.count(None));
+    yaml.add("total-connections", service.clients.total());
+    add_process(&mut yaml);
+    yaml.add("uptime", service.started_at.elapsed().as_secs());
     let status = service.replica.status();
-    page.add("id", status.id);
-    page.add(
+    yaml.add("id", status.id);
+    yaml.add(
         "leader",
         status
             .leader
@@ -277,14 +277,14 @@ pub async fn all(service: &Service) -> Result<String, Failure> {
     );
     for (name, value) in service.archiving.metric_values() {
         let name = name.trim_start_matches("little_raft_");
-        page.add(&name.replace('_', "-"), value);
+        yaml.add(&name.replace('_', "-"), value);
     }
-    Ok(page.0)
+    Ok(yaml.0)
 }
 
 /// Adds the statistics of the process and its host. Without procfs, the CPU times are zero and the
 /// host name is empty.
-fn add_process(page: &mut Yaml) {
+fn add_process(yaml: &mut Yaml) {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     let stat = read("/proc/self/stat");
     // The times are in hundredths of a second, and follow the command name, which may have spaces.
@@ -292,12 +292,12 @@ fn add_process(page: &mut Yaml) {
     let mut times = fields.split_whitespace().skip(11);
     for name in ["rusage-utime", "rusage-stime"] {
         let time: u64 = times.next().and_then(|time| time.parse().ok()).unwrap_or(0);
-        page.add(name, format_args!("{}.{:02}0000", time / 100, time % 100));
+        yaml.add(name, format_args!("{}.{:02}0000", time / 100, time % 100));
     }
-    page.add("pid", std::process::id());
-    page.add("draining", false);
+    yaml.add("pid", std::process::id());
+    yaml.add("draining", false);
     for name in BINLOG {
-        page.add(name, 0);
+        yaml.add(name, 0);
     }
     for (name, text) in [
         (
@@ -308,6 +308,6 @@ fn add_process(page: &mut Yaml) {
         ("os", OS),
         ("platform", ARCH),
     ] {
-        page.add(name, format_args!("{text:?}"));
+        yaml.add(name, format_args!("{text:?}"));
     }
 }

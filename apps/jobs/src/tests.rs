@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use littleraft::raw::{RawStateMachine, Snapshot};
 
 use crate::job::{Client, JobState, SECOND, Schedule};
-use crate::jobs::{Jobs, held_by};
+use crate::jobs::{Jobs, reservations_of};
 use crate::machine::{LocalState, Machine};
 
 const ANN: Client = Client {
@@ -18,12 +18,12 @@ const BOB: Client = Client {
 };
 
 fn put(jobs: &mut Jobs, priority: u32, delay: u32) -> u64 {
-    let order = Schedule {
+    let schedule = Schedule {
         priority,
         delay,
         time_to_run: 10,
     };
-    jobs.put(0, "mail".to_owned(), order, "hello".into())
+    jobs.put(0, "mail".to_owned(), schedule, "hello".into())
 }
 
 fn reserve(jobs: &mut Jobs, now: u64, client: Client) -> Option<u64> {
@@ -75,10 +75,10 @@ fn disconnect_releases_reserved_jobs() {
         [ANN, BOB].map(|client| reserve(&mut jobs, 0, client)),
         ids.map(Some)
     );
-    jobs.leave(held_by(ANN));
+    jobs.leave(reservations_of(ANN));
     assert_eq!(reserve(&mut jobs, 0, BOB), Some(ids[0]));
     assert!(matches!(
-        jobs.get(ids[1]).unwrap().place,
+        jobs.get(ids[1]).unwrap().state,
         JobState::Reserved(BOB, _)
     ));
 }
@@ -113,12 +113,12 @@ fn each_job_matches_one_waiter() {
 fn idle_tubes_are_dropped() {
     let mut jobs = Jobs::default();
     for number in 0..25_000 {
-        let order = Schedule {
+        let schedule = Schedule {
             priority: 0,
             delay: 0,
             time_to_run: 1,
         };
-        let id = jobs.put(0, format!("answer-{number}"), order, "".into());
+        let id = jobs.put(0, format!("answer-{number}"), schedule, "".into());
         jobs.delete(ANN, id).expect("job should exist");
     }
     assert_eq!(jobs.tubes().count(), 0);
@@ -157,8 +157,8 @@ fn snapshot_round_trips_jobs_in_every_state() {
     jobs.reserve_job(0, BOB, buried).unwrap();
     jobs.bury(BOB, buried, u32::MAX).unwrap();
     jobs.pause(0, "paused".to_owned(), u32::MAX);
-    let order = jobs.get(buried).unwrap().order.clone();
-    jobs.put(0, "binary".to_owned(), order, (0..=255).collect());
+    let schedule = jobs.get(buried).unwrap().schedule.clone();
+    jobs.put(0, "binary".to_owned(), schedule, (0..=255).collect());
 
     let mut restored = Machine::default();
     restored.restore(&mut &snapshot(&machine)[..]).unwrap();
@@ -170,10 +170,10 @@ fn restore_keeps_the_connection_to_the_service() {
     let mut leader = Machine::default();
     put(&mut leader.jobs, 0, 0);
     let local = LocalState::default();
-    let news = local.news.subscribe();
+    let availability = local.availability.subscribe();
     let mut follower = Machine::new(local.clone());
     follower.restore(&mut &snapshot(&leader)[..]).unwrap();
-    assert!(news.has_changed().unwrap());
+    assert!(availability.has_changed().unwrap());
     let peak = local.peak_bytes.load(Ordering::Relaxed);
     assert_eq!(peak, leader.jobs.bytes());
 }

@@ -35,22 +35,22 @@ impl Tube {
     /// Adds a job to the index for its state.
     pub fn insert(&mut self, id: u64, job: &Job) {
         self.urgent += u64::from(is_urgent(job));
-        match job.place {
-            JobState::Ready => drop(self.ready.insert((job.order.priority, id))),
+        match job.state {
+            JobState::Ready => drop(self.ready.insert((job.schedule.priority, id))),
             JobState::Delayed(time) => drop(self.delayed.insert((time, id))),
             JobState::Reserved(..) => self.reserved += 1,
-            JobState::Buried(turn) => drop(self.buried.insert((turn, id))),
+            JobState::Buried(sequence) => drop(self.buried.insert((sequence, id))),
         }
     }
 
     /// Removes a job from the index for its state.
     pub fn remove(&mut self, id: u64, job: &Job) {
         self.urgent -= u64::from(is_urgent(job));
-        match job.place {
-            JobState::Ready => drop(self.ready.remove(&(job.order.priority, id))),
+        match job.state {
+            JobState::Ready => drop(self.ready.remove(&(job.schedule.priority, id))),
             JobState::Delayed(time) => drop(self.delayed.remove(&(time, id))),
             JobState::Reserved(..) => self.reserved -= 1,
-            JobState::Buried(turn) => drop(self.buried.remove(&(turn, id))),
+            JobState::Buried(sequence) => drop(self.buried.remove(&(sequence, id))),
         }
     }
 
@@ -69,5 +69,5 @@ impl Tube {
 }
 
 fn is_urgent(job: &Job) -> bool {
-    job.place == JobState::Ready && job.order.priority < URGENT
+    job.state == JobState::Ready && job.schedule.priority < URGENT
 }

@@ -26,54 +26,54 @@ pub struct WaitQueue {
 struct Waiter {
     client: Client,
     tubes: Arc<[String]>,
-    answer: oneshot::Sender<Attempt>,
+    result: oneshot::Sender<Attempt>,
     /// Whether a reservation for this client is in flight.
-    is_served: bool,
-    has_given_up: bool,
+    is_reserving: bool,
+    is_canceled: bool,
 }
 
 /// A client's position in the queue. Dropping it removes the client from the queue.
 #[derive(Debug)]
 pub struct Ticket<'a> {
-    line: &'a WaitQueue,
+    queue: &'a WaitQueue,
     number: u64,
-    answer: oneshot::Receiver<Attempt>,
+    result: oneshot::Receiver<Attempt>,
 }
 
 impl WaitQueue {
     /// Appends a client to the queue.
     pub fn join(&self, client: Client, tubes: Arc<[String]>) -> Ticket<'_> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let (sender, answer) = oneshot::channel();
+        let (sender, result) = oneshot::channel();
         let waiter = Waiter {
             client,
             tubes,
-            answer: sender,
-            is_served: false,
-            has_given_up: false,
+            result: sender,
+            is_reserving: false,
+            is_canceled: false,
         };
         self.waiters.lock().insert(number, waiter);
         self.changed.notify_one();
         Ticket {
-            line: self,
+            queue: self,
             number,
-            answer,
+            result,
         }
     }
 
     /// Returns the number of clients that are waiting on `tube`, or on any tube if it is `None`.
     pub fn count(&self, tube: Option<&str>) -> usize {
-        let waits =
+        let is_waiting =
             |waiter: &&Waiter| tube.is_none_or(|tube| waiter.tubes.iter().any(|name| name == tube));
-        self.waiters.lock().values().filter(waits).count()
+        self.waiters.lock().values().filter(is_waiting).count()
     }
 
     /// Reserves jobs for waiting clients until the replica stops.
     pub async fn serve(service: Arc<Service>) {
-        let mut news = service.news.clone();
+        let mut availability = service.availability.clone();
         loop {
-            let line = &service.line;
-            for (number, client, tubes) in line.next_served(&service).await {
+            let queue = &service.wait_queue;
+            for (number, client, tubes) in queue.start_attempts(&service).await {
                 let service = Arc::clone(&service);
                 tokio::spawn(async move {
                     let tubes = tubes.to_vec();
@@ -82,21 +82,21 @@ impl WaitQueue {
                         Err(failure) if failure.is_backpressure() => Ok(None),
                         attempt => attempt,
                     };
-                    service.line.end(number, attempt);
+                    service.wait_queue.finish_attempt(number, attempt);
                 });
             }
             tokio::select! {
-                changed = news.changed() => if changed.is_err() { return },
-                () = line.changed.notified() => {}
+                changed = availability.changed() => if changed.is_err() { return },
+                () = queue.changed.notified() => {}
             }
         }
     }
 
-    /// Returns the waiters for which a job is available, and marks them as served.
-    async fn next_served(&self, service: &Service) -> Vec<(u64, Client, Arc<[String]>)> {
+    /// Returns the waiters for which a job is available, and marks them as reserving.
+    async fn start_attempts(&self, service: &Service) -> Vec<(u64, Client, Arc<[String]>)> {
         let waiting: Vec<_> = {
             let waiters = self.waiters.lock();
-            let waiting = waiters.iter().filter(|(_, waiter)| !waiter.is_served);
+            let waiting = waiters.iter().filter(|(_, waiter)| !waiter.is_reserving);
             waiting
                 .map(|(number, waiter)| (*number, waiter.client, Arc::clone(&waiter.tubes)))
                 .collect()
@@ -115,27 +115,27 @@ impl WaitQueue {
             .await
             .map_or_else(|_| Vec::new(), |matches| matches.value);
         let mut waiters = self.waiters.lock();
-        let served = matches.into_iter().map(|at| waiting[at].clone());
+        let matched = matches.into_iter().map(|index| waiting[index].clone());
         // Some waiters may have left the queue during the read.
-        let served = served.filter(|(number, ..)| {
+        let matched = matched.filter(|(number, ..)| {
             let waiter = waiters.get_mut(number);
-            waiter.map(|waiter| waiter.is_served = true).is_some()
+            waiter.map(|waiter| waiter.is_reserving = true).is_some()
         });
-        served.collect()
+        matched.collect()
     }
 
     /// Completes a reservation attempt. If it found no job, the client keeps waiting.
-    fn end(&self, number: u64, attempt: Attempt) {
+    fn finish_attempt(&self, number: u64, attempt: Attempt) {
         let mut waiters = self.waiters.lock();
         let Some(waiter) = waiters.get_mut(&number) else {
             return;
         };
-        waiter.is_served = false;
-        if !matches!(attempt, Ok(None)) || waiter.has_given_up {
+        waiter.is_reserving = false;
+        if !matches!(attempt, Ok(None)) || waiter.is_canceled {
             let waiter = waiters.remove(&number).expect("waiter should exist");
             // The connection task waits for this result, and releases the job if the client no
             // longer needs it.
-            let _ = waiter.answer.send(attempt);
+            let _ = waiter.result.send(attempt);
         } else {
             self.changed.notify_one();
         }
@@ -148,7 +148,7 @@ impl Ticket<'_> {
     /// # Errors
     /// Returns an error if a reservation fails or its outcome is unknown.
     pub async fn job(&mut self) -> Result<u64, Failure> {
-        match (&mut self.answer).await {
+        match (&mut self.result).await {
             Ok(Ok(Some(job))) => Ok(job),
             Ok(Err(failure)) => Err(failure),
             // `None` is sent only to a waiter that has canceled its wait.
@@ -160,20 +160,20 @@ impl Ticket<'_> {
     ///
     /// # Errors
     /// Returns an error if a reservation that was in flight fails or its outcome is unknown.
-    pub async fn give_up(mut self) -> Attempt {
+    pub async fn cancel(mut self) -> Attempt {
         {
-            let mut waiters = self.line.waiters.lock();
+            let mut waiters = self.queue.waiters.lock();
             match waiters.get_mut(&self.number) {
-                Some(waiter) if waiter.is_served => waiter.has_given_up = true,
+                Some(waiter) if waiter.is_reserving => waiter.is_canceled = true,
                 _ => drop(waiters.remove(&self.number)),
             }
         }
-        (&mut self.answer).await.unwrap_or(Ok(None))
+        (&mut self.result).await.unwrap_or(Ok(None))
     }
 }
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
-        self.line.waiters.lock().remove(&self.number);
+        self.queue.waiters.lock().remove(&self.number);
     }
 }

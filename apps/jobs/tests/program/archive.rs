@@ -11,11 +11,11 @@ use crate::JOBS;
 
 fn send_request(jobs: &Process, request: &str) -> String {
     eventually(|| {
-        let answer = jobs.exchange(&format!("{request}\r\nquit\r\n"));
-        if answer.contains("INTERNAL_ERROR") {
-            Err(answer)
+        let response = jobs.exchange(&format!("{request}\r\nquit\r\n"));
+        if response.contains("INTERNAL_ERROR") {
+            Err(response)
         } else {
-            Ok(answer)
+            Ok(response)
         }
     })
 }
@@ -200,16 +200,18 @@ fn wiped_majority_names_the_running_survivor() {
 fn failed_restore_leaves_no_usable_data_directory() {
     let cluster = Cluster::new(JOBS, 1);
     drop(cluster.start(&[]));
-    let complaint = |flags: &[&str]| {
+    let restore_error = |flags: &[&str]| {
         cluster
             .restore_one(1, flags)
             .expect_err("restore should fail")
     };
-    assert!(complaint(&[]).contains("is not empty"));
-    assert!(complaint(&["--dry-run"]).contains("is not empty"));
+    assert!(restore_error(&[]).contains("is not empty"));
+    assert!(restore_error(&["--dry-run"]).contains("is not empty"));
 
     fs::remove_dir_all(cluster.path("1")).expect("data directory should exist");
-    assert!(complaint(&["--at=2001-01-01 00:00"]).contains("before the oldest restorable time"));
+    assert!(
+        restore_error(&["--at=2001-01-01 00:00"]).contains("before the oldest restorable time")
+    );
     assert_eq!(
         fs::read_dir(cluster.path("1")).map_or(0, Iterator::count),
         0
