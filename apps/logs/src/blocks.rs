@@ -105,18 +105,18 @@ impl ChunkFile {
     pub fn open(self: &Arc<Self>) -> io::Result<OpenFile> {
         let opened = self.disk.open(&self.path);
         let opened = opened.and_then(|file| Ok((file.length()?, file)));
-        let (length, file) = opened.map_err(|error| self.unreadable(&error))?;
+        let (length, file) = opened.map_err(|error| self.read_error(&error))?;
         if length.div_ceil(BLOCK_BYTES as u64) != self.checksums.len() as u64 {
             return Err(corruption_error(&self.path));
         }
         Ok(OpenFile {
-            of: Arc::clone(self),
+            chunk: Arc::clone(self),
             file,
             length,
         })
     }
 
-    fn unreadable(&self, error: &io::Error) -> io::Error {
+    fn read_error(&self, error: &io::Error) -> io::Error {
         let path = self.path.display();
         io::Error::new(error.kind(), format!("cannot read {path}: {error}"))
     }
@@ -125,7 +125,7 @@ impl ChunkFile {
 /// An open chunk file.
 #[derive(Clone)]
 pub struct OpenFile {
-    of: Arc<ChunkFile>,
+    chunk: Arc<ChunkFile>,
     file: Arc<dyn DiskFile>,
     length: u64,
 }
@@ -135,28 +135,28 @@ impl OpenFile {
     ///
     /// # Errors
     /// Returns an error if it cannot be read or is corrupt. The message includes the path.
-    pub fn all(&self) -> io::Result<Bytes> {
-        self.part(0..self.length)
+    pub fn read_all(&self) -> io::Result<Bytes> {
+        self.read_range(0..self.length)
     }
 
     /// Reads and verifies a byte range. A range beyond the end of the file is treated as
     /// corruption.
-    fn part(&self, part: Range<u64>) -> io::Result<Bytes> {
-        let corruption_error = || corruption_error(&self.of.path);
-        if part.start > part.end || part.end > self.length {
+    fn read_range(&self, range: Range<u64>) -> io::Result<Bytes> {
+        let corruption_error = || corruption_error(&self.chunk.path);
+        if range.start > range.end || range.end > self.length {
             return Err(corruption_error());
         }
         let block = BLOCK_BYTES as u64;
-        let start = part.start / block * block;
-        let end = part.end.next_multiple_of(block).min(self.length);
+        let start = range.start / block * block;
+        let end = range.end.next_multiple_of(block).min(self.length);
         let mut bytes = vec![0; (end - start) as usize];
         let read = self.file.read_at(&mut bytes, start);
-        read.map_err(|error| self.of.unreadable(&error))?;
-        let checksums = &self.of.checksums[(start / block) as usize..];
+        read.map_err(|error| self.chunk.read_error(&error))?;
+        let checksums = &self.chunk.checksums[(start / block) as usize..];
         let mut blocks = bytes.chunks(BLOCK_BYTES).zip(checksums);
         if blocks.all(|(block, checksum)| crc32c::crc32c(block) == *checksum) {
-            let part = (part.start - start) as usize..(part.end - start) as usize;
-            Ok(Bytes::from(bytes).slice(part))
+            let range = (range.start - start) as usize..(range.end - start) as usize;
+            Ok(Bytes::from(bytes).slice(range))
         } else {
             Err(corruption_error())
         }
@@ -181,7 +181,7 @@ impl ChunkReader for OpenFile {
     }
 
     fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes> {
-        Ok(self.part(start..start + length as u64)?)
+        Ok(self.read_range(start..start + length as u64)?)
     }
 }
 
@@ -194,7 +194,7 @@ pub struct FileReader {
 impl Read for FileReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let end = self.file.length.min(self.start + buffer.len() as u64);
-        let bytes = self.file.part(self.start..end)?;
+        let bytes = self.file.read_range(self.start..end)?;
         buffer[..bytes.len()].copy_from_slice(&bytes);
         self.start += bytes.len() as u64;
         Ok(bytes.len())

@@ -41,7 +41,9 @@ pub async fn read(
         _ => return Ok(body),
     };
     if !rest.is_empty() {
-        return Err(HttpError::bad("unexpected data after the compressed body"));
+        return Err(HttpError::bad_request(
+            "unexpected data after the compressed body",
+        ));
     }
     headers.remove(CONTENT_ENCODING);
     Ok(plain)
@@ -52,27 +54,27 @@ fn inflate(
     max_bytes: usize,
     permit: &mut MemoryPermit,
 ) -> Result<Vec<u8>, HttpError> {
-    let mut part = [0; 16 << 10];
+    let mut chunk = [0; 16 << 10];
     let mut bytes = Vec::new();
     loop {
-        match decoder.read(&mut part).map_err(HttpError::bad)? {
+        match decoder.read(&mut chunk).map_err(HttpError::bad_request)? {
             0 => return Ok(bytes),
-            count => append(&mut bytes, &part[..count], max_bytes, permit)?,
+            count => append(&mut bytes, &chunk[..count], max_bytes, permit)?,
         }
     }
 }
 
 fn append(
     bytes: &mut Vec<u8>,
-    part: &[u8],
+    chunk: &[u8],
     max_bytes: usize,
     permit: &mut MemoryPermit,
 ) -> Result<(), HttpError> {
-    if bytes.len() + part.len() > max_bytes {
+    if bytes.len() + chunk.len() > max_bytes {
         return Err(too_large(max_bytes));
     }
-    permit.grow(part.len()).map_err(HttpError::unavailable)?;
-    bytes.extend_from_slice(part);
+    permit.grow(chunk.len()).map_err(HttpError::unavailable)?;
+    bytes.extend_from_slice(chunk);
     Ok(())
 }
 
@@ -82,25 +84,25 @@ async fn receive(
     permit: &mut MemoryPermit,
 ) -> Result<Vec<u8>, HttpError> {
     let read = async {
-        let mut parts = body.into_data_stream();
+        let mut chunks = body.into_data_stream();
         let mut bytes = Vec::new();
-        while let Some(part) = parts.next().await {
+        while let Some(chunk) = chunks.next().await {
             append(
                 &mut bytes,
-                &part.map_err(HttpError::bad)?,
+                &chunk.map_err(HttpError::bad_request)?,
                 max_bytes,
                 permit,
             )?;
         }
         Ok(bytes)
     };
-    let late = |_| {
+    let timed_out = |_| {
         HttpError::new(
             StatusCode::REQUEST_TIMEOUT,
             "timed out reading the request body",
         )
     };
-    timeout(IO_TIMEOUT, read).await.map_err(late)?
+    timeout(IO_TIMEOUT, read).await.map_err(timed_out)?
 }
 
 /// Decompresses a Snappy body.
@@ -108,13 +110,13 @@ async fn receive(
 /// # Errors
 /// Returns an error if the body is too large, exceeds the memory budget, or is not valid Snappy.
 pub fn decompress(body: &[u8], permit: &mut MemoryPermit) -> Result<Vec<u8>, HttpError> {
-    let bytes = snap::raw::decompress_len(body).map_err(HttpError::bad)?;
+    let bytes = snap::raw::decompress_len(body).map_err(HttpError::bad_request)?;
     if bytes > BODY_BYTES_MAX {
         return Err(too_large(BODY_BYTES_MAX));
     }
     permit.grow(bytes).map_err(HttpError::unavailable)?;
     let mut decoder = snap::raw::Decoder::new();
-    decoder.decompress_vec(body).map_err(HttpError::bad)
+    decoder.decompress_vec(body).map_err(HttpError::bad_request)
 }
 
 /// Returns the value of a header, or an empty string if it is missing.
@@ -123,7 +125,7 @@ pub fn decompress(body: &[u8], permit: &mut MemoryPermit) -> Result<Vec<u8>, Htt
 /// Returns an error if the value is not visible ASCII.
 pub fn header_value(headers: &HeaderMap, name: HeaderName) -> Result<&str, HttpError> {
     let value = headers.get(name).map(HeaderValue::to_str);
-    value.unwrap_or(Ok("")).map_err(HttpError::bad)
+    value.unwrap_or(Ok("")).map_err(HttpError::bad_request)
 }
 
 fn too_large(max_bytes: usize) -> HttpError {

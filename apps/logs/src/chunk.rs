@@ -51,22 +51,22 @@ impl Chunk {
         matches!(self.content, ChunkLocation::Memory(_))
     }
 
-    /// Returns `true` if no line has a metadata name that matches `named`, and `false` if a line
+    /// Returns `true` if no line has a metadata name that matches `predicate`, and `false` if a line
     /// may have such a name.
-    pub fn has_no_metadata(&self, named: impl Fn(&str) -> bool) -> bool {
+    pub fn has_no_metadata(&self, predicate: impl Fn(&str) -> bool) -> bool {
         let names = self.metadata.as_ref();
-        names.is_some_and(|names| !names.iter().any(|name| named(name)))
+        names.is_some_and(|names| !names.iter().any(|name| predicate(name)))
     }
 
     /// Returns the row range of each wanted stream.
     pub fn row_ranges(&self, wanted: &BTreeMap<u32, Arc<Labels>>) -> Vec<RowRange> {
         let mut end = 0;
-        let place = |(stream, lines): &(u32, u32)| {
+        let range = |(stream, lines): &(u32, u32)| {
             let start = end;
             end += *lines as usize;
             Some((start..end, Arc::clone(wanted.get(stream)?)))
         };
-        self.streams.iter().filter_map(place).collect()
+        self.streams.iter().filter_map(range).collect()
     }
 
     /// Returns the lines of the wanted streams in a time range.
@@ -81,8 +81,8 @@ impl Chunk {
         let row_ranges = self.row_ranges(wanted);
         match &self.content {
             ChunkLocation::Memory(rows) => {
-                let lines = row_ranges.into_iter().flat_map(|(place, labels)| {
-                    rows[place].iter().map(move |(_, line)| Line {
+                let lines = row_ranges.into_iter().flat_map(|(range, labels)| {
+                    rows[range].iter().map(move |(_, line)| Line {
                         labels: Arc::clone(&labels),
                         ..line.clone()
                     })
@@ -101,9 +101,9 @@ impl Chunk {
     /// reading the file.
     pub fn first_times(&self, wanted: &BTreeMap<u32, Arc<Labels>>) -> Vec<Times> {
         let row_ranges = self.row_ranges(wanted).into_iter();
-        let first = |place: Range<usize>| vec![self.times.0; place.len()];
+        let first = |range: Range<usize>| vec![self.times.0; range.len()];
         row_ranges
-            .map(|(place, labels)| (labels, first(place)))
+            .map(|(range, labels)| (labels, first(range)))
             .collect()
     }
 
@@ -119,13 +119,13 @@ impl Chunk {
         let row_ranges = self.row_ranges(wanted);
         match &self.content {
             ChunkLocation::Memory(rows) => {
-                let times_at = |place: Range<usize>| {
-                    let all = rows[place].iter().map(|(_, line)| line.record.time);
+                let times_at = |range: Range<usize>| {
+                    let all = rows[range].iter().map(|(_, line)| line.record.time);
                     all.filter(|time| times.contains(time)).collect()
                 };
                 let row_ranges = row_ranges.into_iter();
                 Ok(row_ranges
-                    .map(|(place, labels)| (labels, times_at(place)))
+                    .map(|(range, labels)| (labels, times_at(range)))
                     .collect())
             }
             ChunkLocation::File(file) => {
@@ -144,7 +144,7 @@ impl Chunk {
                 let bytes = parquet::write(rows).map_err(io::Error::other)?;
                 Ok(bytes.into())
             }
-            ChunkLocation::File(file) => file.open()?.all(),
+            ChunkLocation::File(file) => file.open()?.read_all(),
         }
     }
 }

@@ -22,7 +22,7 @@ impl HttpError {
     }
 
     /// Creates a 400 response for an invalid request.
-    pub fn bad(reason: impl Display) -> Self {
+    pub fn bad_request(reason: impl Display) -> Self {
         Self::new(StatusCode::BAD_REQUEST, reason)
     }
 
@@ -46,7 +46,7 @@ impl From<Isolated> for HttpError {
 impl From<SelectError> for HttpError {
     fn from(error: SelectError) -> Self {
         match error {
-            SelectError::TooLarge => Self::bad(error),
+            SelectError::TooLarge => Self::bad_request(error),
             SelectError::File(_) | SelectError::Canceled => Self::unavailable(error),
         }
     }
@@ -56,7 +56,7 @@ impl From<EvalError> for HttpError {
     fn from(error: EvalError) -> Self {
         match error {
             EvalError::Select(error) => error.into(),
-            EvalError::Limit(_) | EvalError::Pipeline(..) => Self::bad(error),
+            EvalError::Limit(_) | EvalError::Pipeline(..) => Self::bad_request(error),
         }
     }
 }

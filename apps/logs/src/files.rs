@@ -133,16 +133,16 @@ impl ChunkStore {
     /// Removes files left behind by a crash, and checks that all chunk files exist.
     fn clean(&self) -> io::Result<()> {
         let names = self.disk.list(&self.dir)?;
-        let mut left: BTreeSet<_> = names.iter().map(|name| self.dir.join(name)).collect();
+        let mut orphans: BTreeSet<_> = names.iter().map(|name| self.dir.join(name)).collect();
         for name in [STATE, LOCK] {
-            left.remove(&self.dir.join(name));
+            orphans.remove(&self.dir.join(name));
         }
         for file in self.chunks.values() {
-            if !left.remove(file.path()) {
+            if !orphans.remove(file.path()) {
                 return Err(corruption_error(file.path()));
             }
         }
-        left.iter().try_for_each(|path| self.disk.remove(path))
+        orphans.iter().try_for_each(|path| self.disk.remove(path))
     }
 
     fn file(&self, number: u64, checksums: Checksums) -> Arc<ChunkFile> {

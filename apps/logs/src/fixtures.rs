@@ -48,7 +48,7 @@ impl Client {
 
     /// Starts the replica `id` of a cluster with `size` replicas.
     pub fn member(cluster: &MemoryCluster, id: u64, size: u64, users: Option<Users>) -> Self {
-        let keep = Retention {
+        let retention = Retention {
             age: HOUR,
             bytes: 1 << 20,
         };
@@ -66,7 +66,7 @@ impl Client {
         let clock_offset = Arc::new(AtomicU64::new(0));
         let offset = Arc::clone(&clock_offset);
         let clock = move || unix_nanos(SystemTime::now()) + offset.load(Ordering::Relaxed);
-        let service = Service::new(started, local, keep.into(), Box::new(clock));
+        let service = Service::new(started, local, retention.into(), Box::new(clock));
         let router = router(Arc::clone(&service), users);
         Self {
             service,
@@ -85,8 +85,8 @@ impl Client {
     }
 
     pub async fn send_request(&self, request: Request<Body>) -> (StatusCode, String) {
-        let answer = self.router.clone().oneshot(request).await;
-        let (head, body) = answer.expect("router should be infallible").into_parts();
+        let response = self.router.clone().oneshot(request).await;
+        let (head, body) = response.expect("router should be infallible").into_parts();
         let body = to_bytes(body, usize::MAX)
             .await
             .expect("body should be readable");
@@ -135,16 +135,16 @@ impl Client {
 
     /// Returns the text of every line.
     pub async fn texts(&self) -> Vec<String> {
-        let answer = self
+        let response = self
             .get("query_range?query={}&direction=forward&start=0")
             .await;
-        texts(&answer)
+        texts(&response)
     }
 }
 
 /// Returns the text of every line in the response to a query.
-pub fn texts(answer: &Value) -> Vec<String> {
-    let streams = answer["data"]["result"]
+pub fn texts(response: &Value) -> Vec<String> {
+    let streams = response["data"]["result"]
         .as_array()
         .expect("result should be an array");
     let values = streams

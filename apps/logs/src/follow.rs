@@ -11,7 +11,7 @@ use futures_util::StreamExt;
 use serde::Deserialize;
 use tokio_tungstenite::client_async;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
-use tokio_tungstenite::tungstenite::{Error as HttpError, Message};
+use tokio_tungstenite::tungstenite::{Error as WebSocketError, Message};
 
 use crate::line::{Labels, Time};
 use crate::logql::DETECTED_LEVEL;
@@ -38,17 +38,17 @@ pub async fn follow(
     address: &str,
     query: &str,
     limit: usize,
-    login: Option<HeaderValue>,
+    authorization: Option<HeaderValue>,
     tenant: Option<HeaderValue>,
 ) -> Result<(), Box<dyn Error>> {
     let query: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
     let url = format!("ws://{address}/loki/api/v1/tail?limit={limit}&query={query}");
     let mut request = url.into_client_request()?;
     let headers = request.headers_mut();
-    headers.extend(login.map(|login| (AUTHORIZATION, login)));
+    headers.extend(authorization.map(|authorization| (AUTHORIZATION, authorization)));
     headers.extend(tenant.map(|id| (tenant::HEADER, id)));
     let mut socket = match client_async(request, connector.connect(address).await?).await {
-        Err(HttpError::Http(response)) => {
+        Err(WebSocketError::Http(response)) => {
             let reason = response.into_body().unwrap_or_default();
             return Err(String::from_utf8_lossy(&reason).into());
         }
@@ -58,7 +58,7 @@ pub async fn follow(
         match socket
             .next()
             .await
-            .unwrap_or(Err(HttpError::ConnectionClosed))
+            .unwrap_or(Err(WebSocketError::ConnectionClosed))
         {
             Ok(Message::Text(json)) => {
                 for (time, labels, text) in sorted(serde_json::from_str(&json)?) {
@@ -73,8 +73,8 @@ pub async fn follow(
     Err(format!("lost the connection to {address}: {reason}").into())
 }
 
-fn sorted(news: TailMessage) -> Vec<(Time, Labels, String)> {
-    let lines = news
+fn sorted(message: TailMessage) -> Vec<(Time, Labels, String)> {
+    let lines = message
         .streams
         .into_iter()
         .flat_map(|Stream { stream, values }| {
@@ -96,11 +96,11 @@ fn print(time: Time, labels: &Labels, text: &str) {
     if !stdout().is_terminal() {
         return println!("{time} {labels} {text}");
     }
-    let colour = match level {
+    let color = match level {
         "emerg" | "alert" | "critical" | "error" | "fatal" => 31,
         "warn" => 33,
         "debug" | "trace" => 90,
         _ => 0,
     };
-    println!("\x1b[90m{time}\x1b[36m {labels}\x1b[0;{colour}m {text}\x1b[0m");
+    println!("\x1b[90m{time}\x1b[36m {labels}\x1b[0;{color}m {text}\x1b[0m");
 }

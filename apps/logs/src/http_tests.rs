@@ -46,10 +46,14 @@ async fn push_accepts_explicit_and_implicit_compression() {
             ("content-encoding", encoding),
         ];
         let headers = headers.into_iter().filter(|(_, value)| !value.is_empty());
-        let answer = client
+        let response = client
             .post("push", &headers.collect::<Vec<_>>(), &body)
             .await;
-        assert_eq!(answer.0, status, "{content_type} {encoding}: {}", answer.1);
+        assert_eq!(
+            response.0, status,
+            "{content_type} {encoding}: {}",
+            response.1
+        );
     }
     let mut texts = client.texts().await;
     texts.sort();
@@ -103,27 +107,28 @@ async fn metadata_does_not_create_streams() {
     let body = json!({ "streams": [{ "stream": { "app": "mail" }, "values": values }] });
     assert_eq!(client.push(&body).await.0, 204);
 
-    let answer = client.get("series").await;
+    let response = client.get("series").await;
     assert_eq!(
-        answer["data"],
+        response["data"],
         json!([{ "app": "mail", "service_name": "mail" }])
     );
     let query = "query_range?query={app=%22mail%22}|trace_id=%227%22";
-    let answer = client.get(query).await;
+    let response = client.get(query).await;
     let expected = json!([{
         "stream": { "app": "mail", "service_name": "mail", "detected_level": "unknown", "trace_id": "7" },
         "values": [[(now - 2).to_string(), "7"]],
     }]);
-    assert_eq!(answer["data"]["result"], expected);
+    assert_eq!(response["data"]["result"], expected);
 
     let flags = ("x-loki-response-encoding-flags", "categorize-labels");
-    let (_, answer) = client
+    let (_, response) = client
         .post("query_range", &[FORM, flags], b"query={}")
         .await;
     assert!(
-        answer.starts_with(r#"{"status":"success","data":{"encodingFlags":["categorize-labels"],"#)
+        response
+            .starts_with(r#"{"status":"success","data":{"encodingFlags":["categorize-labels"],"#)
     );
-    let answer: Value = serde_json::from_str(&answer).unwrap();
+    let response: Value = serde_json::from_str(&response).unwrap();
     let metadata =
         |id| json!({ "structuredMetadata": { "detected_level": "unknown", "trace_id": id } });
     let expected = json!([{
@@ -134,7 +139,7 @@ async fn metadata_does_not_create_streams() {
             [(now - 2).to_string(), "7", metadata("7")],
         ],
     }]);
-    assert_eq!(answer["data"]["result"], expected);
+    assert_eq!(response["data"]["result"], expected);
 }
 
 #[tokio::test]
@@ -150,7 +155,7 @@ async fn grafana_histogram_queries_work() {
     let query =
         "sum+by+(level,+detected_level)+(count_over_time({app=%22mail%22}+|+drop+__error__[1s]))";
     let start = now - 2 * second;
-    let answer = client
+    let response = client
         .get(&format!(
             "query_range?query={query}&start={start}&end={now}&step=1000ms"
         ))
@@ -159,22 +164,22 @@ async fn grafana_histogram_queries_work() {
     let values = json!([[seconds(2), "1"], [seconds(0), "2"]]);
     let expected =
         json!({ "resultType": "matrix", "result": [{ "metric": metric, "values": values }] });
-    assert_eq!(answer["data"], expected);
+    assert_eq!(response["data"], expected);
 
     let query = "rate({app=%22mail%22}[2s])";
-    let answer = client.get(&format!("query?query={query}&time={now}")).await;
+    let response = client.get(&format!("query?query={query}&time={now}")).await;
     let metric = json!({ "app": "mail", "detected_level": "unknown", "service_name": "mail" });
     let result = json!([{ "metric": metric, "value": [seconds(0), "1"] }]);
     assert_eq!(
-        answer["data"],
+        response["data"],
         json!({ "resultType": "vector", "result": result })
     );
     // Grafana's connection test.
-    let answer = client
+    let response = client
         .get("query?query=vector(1)%2Bvector(1)&time=4000000000")
         .await;
     let result = json!([{ "metric": {}, "value": [4000000000.0, "2"] }]);
-    assert_eq!(answer["data"]["result"], result);
+    assert_eq!(response["data"]["result"], result);
 }
 
 #[tokio::test]
@@ -182,20 +187,20 @@ async fn unauthenticated_requests_are_rejected() {
     let users = Users::parse("ann:secret").expect("user file should be valid");
     let client = Client::with(Some(users));
     let body = line("mail", client.service.time(), "x").to_string();
-    let login = |login| {
+    let authorization = |authorization| {
         [
             ("content-type", "application/json"),
-            ("authorization", login),
+            ("authorization", authorization),
         ]
     };
-    for (login, status) in [
-        (&login("Bearer guessed")[..], 401),
-        (&login("")[..1], 401),
-        (&login("Bearer secret"), 204),
-        (&login("Basic YW5uOnNlY3JldA=="), 204),
+    for (authorization, status) in [
+        (&authorization("Bearer guessed")[..], 401),
+        (&authorization("")[..1], 401),
+        (&authorization("Bearer secret"), 204),
+        (&authorization("Basic YW5uOnNlY3JldA=="), 204),
     ] {
-        let answer = client.post("push", login, body.as_bytes()).await;
-        assert_eq!(answer.0, status, "{}", answer.1);
+        let response = client.post("push", authorization, body.as_bytes()).await;
+        assert_eq!(response.0, status, "{}", response.1);
         let (lines, _) = client.service.local_logs().await.unwrap().size();
         assert_eq!(lines, u64::from(status == 204));
     }
@@ -204,8 +209,11 @@ async fn unauthenticated_requests_are_rejected() {
         ("metrics", 401, "authentication required"),
     ] {
         let request = Request::get(format!("/{path}")).body(Body::empty());
-        let answer = client.send_request(request.unwrap()).await;
-        assert!(answer.0 == status && answer.1.contains(text), "{answer:?}");
+        let response = client.send_request(request.unwrap()).await;
+        assert!(
+            response.0 == status && response.1.contains(text),
+            "{response:?}"
+        );
     }
 }
 
@@ -236,19 +244,19 @@ async fn query_is_read_from_the_url_or_a_form() {
     }
     let form = [FORM];
     let query = b"query=%7Bapp%3D%22web%22%7D";
-    let (_, answer) = client.post("query_range", &form, query).await;
-    assert_eq!(texts(&serde_json::from_str(&answer).unwrap()), ["web"]);
-    let (_, answer) = client.post("series", &form, b"match[]={app=\"web\"}").await;
+    let (_, response) = client.post("query_range", &form, query).await;
+    assert_eq!(texts(&serde_json::from_str(&response).unwrap()), ["web"]);
+    let (_, response) = client.post("series", &form, b"match[]={app=\"web\"}").await;
     assert!(
-        answer.contains(r#"[{"app":"web","service_name":"web"}]"#),
-        "{answer}"
+        response.contains(r#"[{"app":"web","service_name":"web"}]"#),
+        "{response}"
     );
-    let (_, answer) = client.post("label/app/values", &form, query).await;
-    assert!(answer.contains(r#"["web"]"#), "{answer}");
+    let (_, response) = client.post("label/app/values", &form, query).await;
+    assert!(response.contains(r#"["web"]"#), "{response}");
     // A missing or ignored query would select all lines.
     for (headers, body) in [(&form[..], &b""[..]), (&[], query), (&form, b"limit=5")] {
-        let answer = client.post("query_range", headers, body).await;
-        assert_eq!(answer.0, 400, "{}", answer.1);
+        let response = client.post("query_range", headers, body).await;
+        assert_eq!(response.0, 400, "{}", response.1);
     }
 }
 

@@ -36,15 +36,15 @@ async fn connect(client: &Client, sent: &str) -> DuplexStream {
         router: client.router.clone(),
         is_relp_local: false,
     };
-    let (mut ours, theirs) = duplex(4_096);
-    tokio::spawn(server.answer(theirs, ([127, 0, 0, 1], 1).into(), pending()));
+    let (mut client_io, server_io) = duplex(4_096);
+    tokio::spawn(server.serve_connection(server_io, ([127, 0, 0, 1], 1).into(), pending()));
     // The server may close the connection early.
-    let _ = ours.write_all(sent.as_bytes()).await;
-    ours
+    let _ = client_io.write_all(sent.as_bytes()).await;
+    client_io
 }
 
 /// Reads until the server closes the connection.
-async fn rest(mut connection: DuplexStream) -> String {
+async fn read_to_end(mut connection: DuplexStream) -> String {
     let mut bytes = Vec::new();
     connection.read_to_end(&mut bytes).await.unwrap();
     String::from_utf8_lossy(&bytes).into_owned()
@@ -53,8 +53,8 @@ async fn rest(mut connection: DuplexStream) -> String {
 /// Sends one RELP message and returns whether it was acknowledged.
 pub async fn relp(client: &Client, text: &str) -> bool {
     let sent = format!("1 syslog {} {text}\n2 close 0\n", text.len());
-    let answer = rest(connect(client, &sent).await).await;
-    answer.contains("200 OK")
+    let response = read_to_end(connect(client, &sent).await).await;
+    response.contains("200 OK")
 }
 
 /// Opens a tail connection.
@@ -70,7 +70,7 @@ async fn follow(client: &Client) -> DuplexStream {
 
 /// Returns a store with lines of one stream in several chunks.
 fn logs(labels: &Labels, lines: Time) -> Logs {
-    let keep = Retention {
+    let retention = Retention {
         age: Time::MAX,
         bytes: 16 << 20,
     };
@@ -84,7 +84,7 @@ fn logs(labels: &Labels, lines: Time) -> Logs {
             streams: vec![(labels.clone(), vec![line])],
             ..Batch::default()
         };
-        logs.push(0, batch, keep);
+        logs.push(0, batch, retention);
     }
     logs
 }
@@ -95,8 +95,8 @@ async fn http_body_is_not_parsed_as_relp() {
     let frame = "1 syslog 5 hello\n";
     let head = "POST / HTTP/1.1\r\nHost: localhost\r\nConnection: close";
     let post = format!("{head}\r\nContent-Length: {}\r\n\r\n{frame}", frame.len());
-    let answer = rest(connect(&client, &post).await).await;
-    assert!(answer.starts_with("HTTP/1.1 404"), "{answer}");
+    let response = read_to_end(connect(&client, &post).await).await;
+    assert!(response.starts_with("HTTP/1.1 404"), "{response}");
     assert_eq!(client.texts().await, [""; 0]);
 }
 
@@ -140,12 +140,12 @@ async fn idle_clients_are_disconnected() {
     let half_a_body = format!("{PUSH}Content-Length: 100\r\n\r\nhalf");
     let idle = "GET /ready HTTP/1.1\r\nHost: localhost\r\n\r\n";
     for sent in ["", PUSH, &half_a_body, idle, "1 syslog 100 half"] {
-        let ended = timeout(HOUR, rest(connect(&client, sent).await)).await;
+        let ended = timeout(HOUR, read_to_end(connect(&client, sent).await)).await;
         assert!(ended.is_ok(), "{sent:?}");
     }
     // rsyslog keeps its connection open while it is idle.
     let idle = connect(&client, "1 open 0\n").await;
-    assert!(timeout(HOUR, rest(idle)).await.is_err());
+    assert!(timeout(HOUR, read_to_end(idle)).await.is_err());
 }
 
 #[tokio::test]
@@ -168,7 +168,7 @@ async fn partial_messages_share_the_memory_budget() {
         assert_eq!(client.push(&line("mail", now, "small")).await.0, 204);
         assert!(relp(&client, "small").await);
         unfinished.shutdown().await.unwrap();
-        rest(unfinished).await;
+        read_to_end(unfinished).await;
         assert_eq!(client.push(&line("mail", now, &large)).await.0, 204);
     }
 }
@@ -179,8 +179,12 @@ async fn size_limit_applies_after_authentication_and_decompression() {
     bomb.write_all(&vec![b' '; BODY_BYTES_MAX + 1]).unwrap();
     let bomb = bomb.finish().unwrap();
     let client = Client::with(Some(Users::parse("ann:secret").unwrap()));
-    for (login, status) in [("Bearer guessed", 401), ("Bearer secret", 413)] {
-        let headers = [JSON, ("content-encoding", "gzip"), ("authorization", login)];
+    for (authorization, status) in [("Bearer guessed", 401), ("Bearer secret", 413)] {
+        let headers = [
+            JSON,
+            ("content-encoding", "gzip"),
+            ("authorization", authorization),
+        ];
         assert_eq!(client.post("push", &headers, &bomb).await.0, status);
     }
 }
@@ -207,8 +211,8 @@ async fn no_part_of_a_compressed_body_is_dropped() {
         ("deflate", [deflate(&body("four")), deflate("more")], 400),
     ] {
         let headers = [JSON, ("content-encoding", encoding)];
-        let answer = client.post("push", &headers, &parts.concat()).await;
-        assert_eq!(answer.0, status, "{encoding}: {}", answer.1);
+        let response = client.post("push", &headers, &parts.concat()).await;
+        assert_eq!(response.0, status, "{encoding}: {}", response.1);
     }
     assert_eq!(client.texts().await, ["one", "three"]);
 }
@@ -226,8 +230,8 @@ async fn query_size_is_limited() {
         ("match[]={a=~`a`}&".repeat(33), 400),
         (format!("query={{}}{}", "!=`a`".repeat(20_000)), 413),
     ] {
-        let answer = client.post("series", &[FORM], form.as_bytes()).await;
-        assert_eq!(answer.0, status, "{}", answer.1);
+        let response = client.post("series", &[FORM], form.as_bytes()).await;
+        assert_eq!(response.0, status, "{}", response.1);
     }
 }
 
@@ -243,31 +247,31 @@ fn response_size_is_limited() {
 #[test]
 fn select_stops_when_the_client_disconnects() {
     let logs = logs(&Labels::default(), 20_000);
-    let looked_at = AtomicUsize::new(0);
-    let wants = |_: &_| looked_at.fetch_add(1, Ordering::Relaxed) == usize::MAX;
-    let is_canceled = || looked_at.load(Ordering::Relaxed) >= 10;
-    let found = logs.select(0..Time::MAX, false, 1, |_| true, wants, &is_canceled);
+    let visited = AtomicUsize::new(0);
+    let predicate = |_: &_| visited.fetch_add(1, Ordering::Relaxed) == usize::MAX;
+    let is_canceled = || visited.load(Ordering::Relaxed) >= 10;
+    let found = logs.select(0..Time::MAX, false, 1, |_| true, predicate, &is_canceled);
     assert!(matches!(found, Err(SelectError::Canceled)));
-    assert_eq!(looked_at.into_inner(), 10);
+    assert_eq!(visited.into_inner(), 10);
 }
 
 #[tokio::test]
 async fn read_detects_a_disconnected_client() {
     let client = Client::new();
-    let (begin, started) = oneshot::channel();
-    let (end, ended) = oneshot::channel();
-    let (leave, left) = mpsc::channel();
+    let (start_sender, started) = oneshot::channel();
+    let (end_sender, ended) = oneshot::channel();
+    let (resume, resumed) = mpsc::channel();
     let inspect = move |_: &Logs, is_canceled: IsCanceled<'_>| {
-        begin.send(is_canceled()).unwrap();
-        left.recv().unwrap();
-        end.send(is_canceled()).unwrap();
+        start_sender.send(is_canceled()).unwrap();
+        resumed.recv().unwrap();
+        end_sender.send(is_canceled()).unwrap();
         Ok(())
     };
     tokio::select! {
         read = client.service.read(Tenants::default(), inspect) => panic!("read finished too early: {read:?}"),
         is_canceled = started => assert_eq!(is_canceled, Ok(false)),
     }
-    leave.send(()).unwrap();
+    resume.send(()).unwrap();
     assert_eq!(ended.await, Ok(true));
 }
 
@@ -293,7 +297,10 @@ async fn tail_is_disconnected_instead_of_skipping_lines() {
     };
     assert!(client.service.new_lines.send([after_gap].into()).is_ok());
     pause();
-    assert_eq!(timeout(HOUR, rest(connection)).await.as_deref(), Ok(""));
+    assert_eq!(
+        timeout(HOUR, read_to_end(connection)).await.as_deref(),
+        Ok("")
+    );
 }
 
 #[tokio::test]
@@ -304,5 +311,5 @@ async fn tail_rejects_large_client_messages() {
     let head = [0x82, 0xfe, 0xff, 0xff, 0, 0, 0, 0];
     connection.write_all(&head).await.unwrap();
     pause();
-    assert!(timeout(HOUR, rest(connection)).await.is_ok());
+    assert!(timeout(HOUR, read_to_end(connection)).await.is_ok());
 }

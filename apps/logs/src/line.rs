@@ -67,8 +67,8 @@ impl fmt::Display for Labels {
 impl Labels {
     /// Returns the value of a label.
     pub fn get(&self, name: &str) -> Option<&str> {
-        let at = self.0.binary_search_by(|(key, _)| key.as_str().cmp(name));
-        at.ok().map(|at| self.0[at].1.as_str())
+        let index = self.0.binary_search_by(|(key, _)| key.as_str().cmp(name));
+        index.ok().map(|index| self.0[index].1.as_str())
     }
 
     /// Iterates over the labels, sorted by name.
@@ -76,9 +76,9 @@ impl Labels {
         self.0.iter().map(|(name, value)| (&name[..], &value[..]))
     }
 
-    /// Returns the labels whose names match `wants`.
-    pub fn filter(&self, wants: impl Fn(&str) -> bool) -> Self {
-        let labels = self.0.iter().filter(|(name, _)| wants(name));
+    /// Returns the labels whose names match `predicate`.
+    pub fn filter(&self, predicate: impl Fn(&str) -> bool) -> Self {
+        let labels = self.0.iter().filter(|(name, _)| predicate(name));
         Self(labels.cloned().collect())
     }
 
@@ -177,10 +177,10 @@ pub type Streams = Vec<(Labels, Vec<Record>)>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Batch {
     /// The idempotency key. A later batch with the same key is treated as a retry.
-    pub name: Option<[u8; 16]>,
+    pub idempotency_key: Option<[u8; 16]>,
     /// Whether to drop each line that has the same timestamp, labels, text and metadata as a line
     /// of an earlier batch.
-    pub drops_repeated: bool,
+    pub deduplicate: bool,
     /// The lines of each stream, in order.
     pub streams: Streams,
 }
@@ -214,7 +214,7 @@ impl Line {
 }
 
 /// Derives an idempotency key from `content`.
-pub fn name(content: &[u8]) -> [u8; 16] {
+pub fn idempotency_key(content: &[u8]) -> [u8; 16] {
     let hash = Sha256::digest(content);
     hash[..16]
         .try_into()

@@ -186,9 +186,9 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
             key,
         } => {
             let users = user_file.map(|path| Users::read(&path)).transpose()?;
-            let login = users.map(|users| users.login()).transpose()?;
+            let authorization = users.map(|users| users.authorization()).transpose()?;
             let connector = Connector::new(cacert, cert.zip(key));
-            follow::follow(&connector, &address, &query, limit, login, tenant).await?;
+            follow::follow(&connector, &address, &query, limit, authorization, tenant).await?;
         }
     }
     Ok(())

@@ -18,14 +18,14 @@ pub struct MemoryBudget(Arc<Semaphore>);
 /// One message's share of the budget, which is released on drop.
 #[derive(Debug)]
 pub struct MemoryPermit {
-    free: Arc<Semaphore>,
+    semaphore: Arc<Semaphore>,
     bytes: usize,
 }
 
 /// The memory budget is exhausted.
 #[derive(Debug, Error)]
 #[error("too many large requests in flight; retry later")]
-pub struct Full;
+pub struct BudgetExhausted;
 
 impl MemoryBudget {
     /// Creates an unused budget.
@@ -35,30 +35,36 @@ impl MemoryBudget {
 
     /// Returns an empty permit for a new message.
     pub fn permit(&self) -> MemoryPermit {
-        let free = Arc::clone(&self.0);
-        MemoryPermit { free, bytes: 0 }
+        let semaphore = Arc::clone(&self.0);
+        MemoryPermit {
+            semaphore,
+            bytes: 0,
+        }
     }
 }
 
 impl MemoryPermit {
-    /// Acquires `more` additional bytes. This method fails instead of waiting, because messages
+    /// Acquires `bytes` additional bytes. This method fails instead of waiting, because messages
     /// that each hold part of the budget could otherwise deadlock.
     ///
     /// # Errors
     /// Returns an error if the budget is exhausted.
-    pub fn grow(&mut self, more: usize) -> Result<(), Full> {
-        let needed = counted(self.bytes + more) - counted(self.bytes);
-        let needed = needed.try_into().map_err(|_| Full)?;
-        let taken = self.free.try_acquire_many(needed).map_err(|_| Full)?;
-        taken.forget();
-        self.bytes += more;
+    pub fn grow(&mut self, bytes: usize) -> Result<(), BudgetExhausted> {
+        let needed = counted(self.bytes + bytes) - counted(self.bytes);
+        let needed = needed.try_into().map_err(|_| BudgetExhausted)?;
+        let permits = self
+            .semaphore
+            .try_acquire_many(needed)
+            .map_err(|_| BudgetExhausted)?;
+        permits.forget();
+        self.bytes += bytes;
         Ok(())
     }
 }
 
 impl Drop for MemoryPermit {
     fn drop(&mut self) {
-        self.free.add_permits(counted(self.bytes));
+        self.semaphore.add_permits(counted(self.bytes));
     }
 }
 

@@ -36,23 +36,25 @@ impl FromRequest<Arc<Service>> for Params {
         let content_type = request.headers().get(header::CONTENT_TYPE);
         let is_form =
             content_type.is_some_and(|value| value.as_bytes().starts_with(FORM.as_bytes()));
-        let address = Self::parse(request.uri().query().unwrap_or_default().as_bytes());
+        let url_params = Self::parse(request.uri().query().unwrap_or_default().as_bytes());
         let mut permit = service.memory.permit();
         let (mut head, body) = request.into_parts();
         let body = body::read(&mut head.headers, body, FORM_BYTES_MAX, &mut permit).await?;
         if !is_form && !body.is_empty() {
             // Reject a body that is not a form. If it were ignored, its parameters would be lost,
             // and the request would select all lines.
-            return Err(HttpError::bad(format!("the body must be a form ({FORM})")));
+            return Err(HttpError::bad_request(format!(
+                "the body must be a form ({FORM})"
+            )));
         }
         let mut params = Self::parse(&body);
-        params.0.extend(address.0);
+        params.0.extend(url_params.0);
         for (name, value) in &params.0 {
             check_parameter(name, value)?;
         }
         if params.regexes() > REGEXES_MAX {
             let reason = format!("too many regular expressions (limit: {REGEXES_MAX})");
-            return Err(HttpError::bad(reason));
+            return Err(HttpError::bad_request(reason));
         }
         Ok(params)
     }
@@ -80,17 +82,17 @@ impl Params {
     /// Returns the unparsed query.
     pub fn text(&self) -> Result<&str, HttpError> {
         let query = self.get("query");
-        query.ok_or_else(|| HttpError::bad("the parameter \"query\" is missing"))
+        query.ok_or_else(|| HttpError::bad_request("the parameter \"query\" is missing"))
     }
 
     /// Parses the query as a log query.
     pub fn query(&self) -> Result<Query, HttpError> {
-        Query::parse(self.text()?).map_err(HttpError::bad)
+        Query::parse(self.text()?).map_err(HttpError::bad_request)
     }
 
     /// Parses the query as a log query or a metric query.
     pub fn expr(&self) -> Result<Expr, HttpError> {
-        Expr::parse(self.text()?).map_err(HttpError::bad)
+        Expr::parse(self.text()?).map_err(HttpError::bad_request)
     }
 
     /// Returns a predicate for the streams that match any of the queries, or for all streams if
@@ -102,7 +104,7 @@ impl Params {
         let queries: Result<Vec<_>, _> = queries
             .map(|(_, text)| Query::parse_selector(text))
             .collect();
-        let queries = queries.map_err(HttpError::bad)?;
+        let queries = queries.map_err(HttpError::bad_request)?;
         Ok(move |labels: &Labels| {
             queries.is_empty() || queries.iter().any(|query| query.selects(labels))
         })
@@ -112,8 +114,9 @@ impl Params {
     pub fn times(&self, now: Time) -> Result<Range<Time>, HttpError> {
         let end = self.get("end").map_or(Ok(now + SECOND), time)?;
         let since = self.get("since").map_or(Some(3_600 * SECOND), duration);
-        let since =
-            since.ok_or_else(|| HttpError::bad("invalid since; expected a duration such as 1h"))?;
+        let since = since.ok_or_else(|| {
+            HttpError::bad_request("invalid since; expected a duration such as 1h")
+        })?;
         // As in Loki, an end in the future does not move the default start.
         let start = (self.get("start")).map_or(Ok(end.min(now).saturating_sub(since)), time)?;
         Ok(start..end)
@@ -139,18 +142,21 @@ impl Params {
         let default = (end.saturating_sub(start) / 250).max(SECOND);
         let step = self.get("step").map(|step| {
             let step = seconds(step).or_else(|| duration(step));
-            step.ok_or_else(|| HttpError::bad("invalid step; expected a duration such as 60 or 1m"))
+            step.ok_or_else(|| {
+                HttpError::bad_request("invalid step; expected a duration such as 60 or 1m")
+            })
         });
         let step = step.unwrap_or(Ok(default))?;
-        EvalTimes::each(step, start, end).map_err(HttpError::bad)
+        EvalTimes::range(step, start, end).map_err(HttpError::bad_request)
     }
 
     /// Returns the maximum number of lines to return.
     pub fn limit(&self) -> Result<usize, HttpError> {
         let limit = self.get("limit").map_or(Ok(100), usize::from_str);
-        let limit = limit.map_err(|error| HttpError::bad(format!("invalid limit: {error}")))?;
+        let limit =
+            limit.map_err(|error| HttpError::bad_request(format!("invalid limit: {error}")))?;
         if limit > LIMIT_MAX {
-            return Err(HttpError::bad(format!(
+            return Err(HttpError::bad_request(format!(
                 "max entries limit per query exceeded ({limit} > {LIMIT_MAX}); page through the \
                  lines with `start` and `end`"
             )));
@@ -163,7 +169,7 @@ impl Params {
         match self.get("direction").map(str::to_lowercase).as_deref() {
             None | Some("backward") => Ok(true),
             Some("forward") => Ok(false),
-            Some(other) => Err(HttpError::bad(format!(
+            Some(other) => Err(HttpError::bad_request(format!(
                 "invalid direction {other:?}; expected forward or backward"
             ))),
         }
@@ -181,7 +187,7 @@ fn time(text: &str) -> Result<Time, HttpError> {
     };
     let time = nanoseconds.or_else(|| seconds(text)).or_else(date);
     let time = time.ok_or_else(|| {
-        HttpError::bad(format!(
+        HttpError::bad_request(format!(
             "invalid time {text:?}; expected a Unix time in seconds or nanoseconds, or a date \
              such as 2026-12-21T04:00:00Z"
         ))

@@ -110,30 +110,30 @@ fn column<T: DataType>(
 pub fn read(
     file: impl ChunkReader + 'static,
     times: &Range<Time>,
-    places: &[RowRange],
+    ranges: &[RowRange],
 ) -> Result<Vec<Line>> {
     // The page index lets the reader skip other pages.
     let options = ReadOptionsBuilder::new().with_page_index().build();
     let file = SerializedFileReader::new_with_options(file, options)?;
     let group = &*file.get_row_group(0)?;
-    let (places, eval_times) = in_time(group, times, places)?;
-    if places.is_empty() {
+    let (ranges, timestamps) = narrow_to_times(group, times, ranges)?;
+    if ranges.is_empty() {
         return Ok(Vec::new());
     }
-    let numbers = values::<Int64Type>(group, NUMBER, &places)?;
-    let metadata = values::<ByteArrayType>(group, METADATA, &places)?;
-    let texts = values::<ByteArrayType>(group, TEXT, &places)?;
-    let labels = places.iter();
-    let labels = labels.flat_map(|(place, labels)| place.clone().map(move |_| labels));
-    let line = |(at, labels): (usize, &Arc<Labels>)| {
-        let metadata = serde_json::from_slice(metadata[at].data());
+    let numbers = values::<Int64Type>(group, NUMBER, &ranges)?;
+    let metadata = values::<ByteArrayType>(group, METADATA, &ranges)?;
+    let texts = values::<ByteArrayType>(group, TEXT, &ranges)?;
+    let labels = ranges.iter();
+    let labels = labels.flat_map(|(range, labels)| range.clone().map(move |_| labels));
+    let line = |(index, labels): (usize, &Arc<Labels>)| {
+        let metadata = serde_json::from_slice(metadata[index].data());
         let record = Record {
-            time: eval_times[at],
-            text: texts[at].as_utf8()?.to_owned(),
+            time: timestamps[index],
+            text: texts[index].as_utf8()?.to_owned(),
             metadata: metadata.map_err(|error| ParquetError::External(error.into()))?,
         };
         Ok(Line {
-            number: numbers[at] as u64,
+            number: numbers[index] as u64,
             labels: Arc::clone(labels),
             record: record.into(),
         })
@@ -148,59 +148,59 @@ pub fn read(
 pub fn read_times(
     file: impl ChunkReader + 'static,
     times: &Range<Time>,
-    places: &[RowRange],
+    ranges: &[RowRange],
 ) -> Result<Vec<Times>> {
     let file = SerializedFileReader::new(file)?;
-    let (places, eval_times) = in_time(&*file.get_row_group(0)?, times, places)?;
-    let mut eval_times = eval_times.into_iter();
-    let places = places.into_iter();
-    Ok(places
-        .map(|(place, labels)| (labels, eval_times.by_ref().take(place.len()).collect()))
+    let (ranges, timestamps) = narrow_to_times(&*file.get_row_group(0)?, times, ranges)?;
+    let mut timestamps = timestamps.into_iter();
+    let ranges = ranges.into_iter();
+    Ok(ranges
+        .map(|(range, labels)| (labels, timestamps.by_ref().take(range.len()).collect()))
         .collect())
 }
 
 /// Narrows row ranges to a time range, and also returns the timestamps of the remaining rows.
-fn in_time(
+fn narrow_to_times(
     group: &dyn RowGroupReader,
     times: &Range<Time>,
-    places: &[RowRange],
+    ranges: &[RowRange],
 ) -> Result<(Vec<RowRange>, Vec<Time>)> {
-    let all = values::<Int64Type>(group, TIME, places)?;
+    let all = values::<Int64Type>(group, TIME, ranges)?;
     let mut found = Vec::new();
-    let mut eval_times = Vec::new();
+    let mut timestamps = Vec::new();
     let mut rest = &all[..];
-    for (place, labels) in places {
-        let (here, after) = rest.split_at(place.len());
+    for (range, labels) in ranges {
+        let (stream_times, after) = rest.split_at(range.len());
         rest = after;
-        let before = |end: Time| here.partition_point(|time| (*time as Time) < end);
+        let before = |end: Time| stream_times.partition_point(|time| (*time as Time) < end);
         let first = before(times.start);
         let end = before(times.end);
         if first < end {
-            let place = place.start + first..place.start + end;
-            found.push((place, Arc::clone(labels)));
-            eval_times.extend(here[first..end].iter().map(|time| *time as Time));
+            let range = range.start + first..range.start + end;
+            found.push((range, Arc::clone(labels)));
+            timestamps.extend(stream_times[first..end].iter().map(|time| *time as Time));
         }
     }
-    Ok((found, eval_times))
+    Ok((found, timestamps))
 }
 
 /// Returns the values of a column in the given row ranges.
 fn values<T: DataType>(
     group: &dyn RowGroupReader,
     column: usize,
-    places: &[RowRange],
+    ranges: &[RowRange],
 ) -> Result<Vec<T::T>> {
     let mut column = get_typed_column_reader::<T>(group.get_column_reader(column)?);
     let too_short = || ParquetError::EOF("a column is too short".to_owned());
-    let count = places.iter().map(|(place, _)| place.len()).sum();
+    let count = ranges.iter().map(|(range, _)| range.len()).sum();
     let mut values = Vec::with_capacity(count);
-    let mut at = 0;
-    for (place, _) in places {
-        let before = place.start - at;
-        if column.skip_records(before)? < before {
+    let mut position = 0;
+    for (range, _) in ranges {
+        let skipped = range.start - position;
+        if column.skip_records(skipped)? < skipped {
             return Err(too_short());
         }
-        let end = values.len() + place.len();
+        let end = values.len() + range.len();
         while values.len() < end {
             if column
                 .read_records(end - values.len(), None, None, &mut values)?
@@ -210,7 +210,7 @@ fn values<T: DataType>(
                 return Err(too_short());
             }
         }
-        at = place.end;
+        position = range.end;
     }
     Ok(values)
 }
@@ -253,7 +253,7 @@ mod tests {
         let rows: Vec<_> = (0..count).map(|number| (7, line(number))).collect();
         let file = Bytes::from(write(&rows).expect("write should succeed"));
         let all = 0..Time::MAX;
-        for (times, places, expected) in [
+        for (times, ranges, expected) in [
             (all.clone(), vec![(0, count)], (0..count).collect()),
             (
                 all.clone(),
@@ -264,17 +264,17 @@ mod tests {
             (0..5, vec![(0, count)], vec![]),
             (all, vec![], vec![]),
         ] {
-            let places = places.into_iter();
-            let places: Vec<_> = places
+            let ranges = ranges.into_iter();
+            let ranges: Vec<_> = ranges
                 .map(|(first, end)| (first..end, Arc::default()))
                 .collect();
             let expected: Vec<_> = expected.into_iter().map(line).collect();
-            let found = read(file.clone(), &times, &places).expect("file should be valid");
-            assert_eq!(found, expected, "{times:?}, {places:?}");
-            let found = read_times(file.clone(), &times, &places).expect("file should be valid");
+            let found = read(file.clone(), &times, &ranges).expect("file should be valid");
+            assert_eq!(found, expected, "{times:?}, {ranges:?}");
+            let found = read_times(file.clone(), &times, &ranges).expect("file should be valid");
             let found = found.into_iter().flat_map(|(_, times)| times);
             let expected = expected.iter().map(|line| line.record.time);
-            assert!(found.eq(expected), "{times:?}, {places:?}");
+            assert!(found.eq(expected), "{times:?}, {ranges:?}");
         }
         let beyond = [(0..count + 1, Arc::default())];
         assert!(read(file, &(0..Time::MAX), &beyond).is_err());

@@ -45,15 +45,17 @@ impl Permits {
     /// Returns a permit if one is available now.
     pub fn try_acquire(&self, tenants: &Tenants) -> Option<Permit> {
         let semaphores = self.semaphores(tenants).into_iter();
-        semaphores.map(|it| it.try_acquire_owned().ok()).collect()
+        semaphores
+            .map(|semaphore| semaphore.try_acquire_owned().ok())
+            .collect()
     }
 
     /// Returns the semaphores in a fixed order, which prevents deadlocks.
     fn semaphores(&self, tenants: &Tenants) -> Vec<Arc<Semaphore>> {
-        let mut known = self.tenants.lock();
-        known.retain(|_, semaphore| semaphore.strong_count() > 0);
+        let mut by_tenant = self.tenants.lock();
+        by_tenant.retain(|_, semaphore| semaphore.strong_count() > 0);
         let of_tenant = |id: &str| {
-            let entry = known.entry(id.to_owned()).or_default();
+            let entry = by_tenant.entry(id.to_owned()).or_default();
             let semaphore =
                 (entry.upgrade()).unwrap_or_else(|| Semaphore::new(self.per_tenant).into());
             *entry = Arc::downgrade(&semaphore);

@@ -20,7 +20,7 @@ use crate::service::Service;
 const HEAD_BYTES_MAX: usize = 128 << 10;
 
 /// Throttles the logging of RELP connection errors, because any client can cause them at will.
-static BROKEN: LogThrottle = LogThrottle::every(Duration::from_secs(60));
+static RELP_ERRORS: LogThrottle = LogThrottle::every(Duration::from_secs(60));
 
 /// The server for client connections.
 #[derive(Clone)]
@@ -42,14 +42,14 @@ impl Server {
             client.set_send_timeout(IO_TIMEOUT);
             let disconnected = client.disconnected();
             self.clone()
-                .answer(client.stream, client.from, disconnected)
+                .serve_connection(client.stream, client.from, disconnected)
         })
         .await
     }
 
     /// Serves one client until it disconnects or times out. An HTTP connection is also closed when
     /// `disconnected` completes.
-    pub async fn answer(
+    pub async fn serve_connection(
         self,
         stream: impl Io,
         from: SocketAddr,
@@ -64,13 +64,13 @@ impl Server {
         if !first.is_ascii_digit() {
             serve_http(stream, disconnected, self.router, HEAD_BYTES_MAX).await;
         } else if !from.ip().to_canonical().is_loopback() && !self.allows_anonymous().await {
-            BROKEN.emit(format_args!(
+            RELP_ERRORS.emit(format_args!(
                 "rejected RELP connection from {from}: RELP is accepted only from loopback \
                  addresses, unless the cluster is known to require no authentication"
             ));
         } else if let Err(error) = relp::serve(&self.service, stream).await {
             self.service.metrics.count_error("relp", "closed");
-            BROKEN.emit(format_args!("closing RELP connection from {from}: {error}"));
+            RELP_ERRORS.emit(format_args!("closing RELP connection from {from}: {error}"));
         }
     }
 

@@ -36,7 +36,7 @@ pub async fn push(
     match store(&service, tenant, body, permit, parse).await? {
         // Respond with 400 so that the client does not retry, because the valid lines have already
         // been stored.
-        Some(rejection) => Err(HttpError::bad(rejection)),
+        Some(rejection) => Err(HttpError::bad_request(rejection)),
         None => Ok(StatusCode::NO_CONTENT),
     }
 }
@@ -96,7 +96,7 @@ fn stream_labels(labels: impl IntoIterator<Item = (String, String)>) -> Labels {
 }
 
 fn from_json(body: &[u8]) -> Result<Streams, HttpError> {
-    let push: JsonPush = serde_json::from_str(&lossy_json(body)).map_err(HttpError::bad)?;
+    let push: JsonPush = serde_json::from_str(&lossy_json(body)).map_err(HttpError::bad_request)?;
     let stream = |JsonStream { stream, values }| {
         let labels = stream_labels(pairs(stream));
         let malformed = || Record {
@@ -183,7 +183,7 @@ struct LabelPair {
 }
 
 fn from_protobuf(body: &[u8]) -> Result<Streams, HttpError> {
-    let push = PushRequest::decode(body).map_err(HttpError::bad)?;
+    let push = PushRequest::decode(body).map_err(HttpError::bad_request)?;
     let stream = |stream: StreamAdapter| {
         // Invalid labels are replaced by an empty label set, so that validation rejects only this
         // stream and not the whole request.
@@ -196,12 +196,12 @@ fn from_protobuf(body: &[u8]) -> Result<Streams, HttpError> {
         let line = |entry: EntryAdapter| {
             let time = entry.timestamp.unwrap_or_default();
             let seconds = time.seconds.saturating_mul(1_000_000_000);
-            let more = entry.structured_metadata.into_iter();
+            let pairs = entry.structured_metadata.into_iter();
             Record {
                 time: seconds.saturating_add(time.nanos.into()).max(0) as Time,
                 text: lossy(entry.line),
                 metadata: labels
-                    .metadata(more.map(|label| (lossy(label.name), lossy(label.value)))),
+                    .metadata(pairs.map(|label| (lossy(label.name), lossy(label.value)))),
             }
         };
         let lines = stream.entries.into_iter().map(line).collect();
@@ -225,7 +225,7 @@ mod tests {
             line: line.into(),
             structured_metadata,
         };
-        let more = [("trace.id", "9"), ("app", "x")].map(|(name, value)| LabelPair {
+        let pairs = [("trace.id", "9"), ("app", "x")].map(|(name, value)| LabelPair {
             name: name.into(),
             value: value.into(),
         });
@@ -233,7 +233,7 @@ mod tests {
             labels: r#"{app="mail"}"#.into(),
             entries: vec![
                 entry(5, 7, "sent", Vec::new()),
-                entry(6, 0, "lost", more.into()),
+                entry(6, 0, "lost", pairs.into()),
             ],
         };
         let protobuf = PushRequest {

@@ -60,7 +60,7 @@ struct InstantSeries<'a> {
 }
 
 fn serialize_points<S: Serializer>(series: &Series, out: S) -> Result<S::Ok, S::Error> {
-    out.collect_seq(series.iter().map(written))
+    out.collect_seq(series.iter().map(format_point))
 }
 
 /// Runs a log query or a metric query over a time range.
@@ -78,13 +78,13 @@ pub async fn query_range(
             let times = params.times(now)?;
             let is_backward = params.is_backward()?;
             let selects = |labels: &_| query.selects(labels);
-            let has = |line: &_| query.has(line);
+            let matches = |line: &_| query.matches(line);
             let lines = logs.select(
                 times,
                 is_backward,
                 params.limit()?,
                 selects,
-                has,
+                matches,
                 is_canceled,
             )?;
             let entries = entries(&query, &lines, is_canceled)?;
@@ -96,7 +96,7 @@ pub async fn query_range(
             };
             success(data, permit)
         }
-        Expr::Numbers(metric) => {
+        Expr::Metric(metric) => {
             let series = evaluate(logs, &metric, params.eval_times(now)?, is_canceled)?;
             let series = series
                 .iter()
@@ -116,14 +116,14 @@ pub async fn query(
     let time = params.time(service.time())?;
     let permit = service.memory.permit();
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
-        let Expr::Numbers(metric) = params.expr()? else {
+        let Expr::Metric(metric) = params.expr()? else {
             let reason = "log queries are not supported as instant queries; use query_range";
-            return Err(HttpError::bad(reason));
+            return Err(HttpError::bad_request(reason));
         };
-        let series = evaluate(logs, &metric, EvalTimes::one(time), is_canceled)?;
+        let series = evaluate(logs, &metric, EvalTimes::instant(time), is_canceled)?;
         let series = series.iter().map(|(metric, points)| InstantSeries {
             metric,
-            value: points.first().map(written),
+            value: points.first().map(format_point),
         });
         success(Samples::Vector(series.collect()), permit)
     };
@@ -151,7 +151,7 @@ fn entries<'a>(
 }
 
 /// Formats a point like Loki and Prometheus: the time in seconds, and the value as a string.
-fn written((time, number): &(Time, f64)) -> (f64, String) {
+fn format_point((time, number): &(Time, f64)) -> (f64, String) {
     let number = match *number {
         f64::INFINITY => "+Inf".to_owned(),
         f64::NEG_INFINITY => "-Inf".to_owned(),
@@ -168,7 +168,7 @@ pub async fn format_query(
 ) -> HttpResult {
     let permit = service.memory.permit();
     let inspect = move |_: &Logs, _: IsCanceled<'_>| {
-        let formatted = logql::format(params.text()?).map_err(HttpError::bad)?;
+        let formatted = logql::format(params.text()?).map_err(HttpError::bad_request)?;
         success(formatted, permit)
     };
     service.read(tenants, inspect).await

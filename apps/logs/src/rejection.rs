@@ -14,9 +14,9 @@ pub const LINE_BYTES_MAX: usize = 256 << 10;
 pub const FUTURE_MAX: Time = 10 * 60 * 1_000_000_000;
 /// The maximum number of rejected lines that a response lists individually. Further rejected lines
 /// are only counted.
-const NAMED_MAX: usize = 10;
+const LISTED_MAX: usize = 10;
 /// The maximum number of characters of a stream's labels that a response quotes.
-const SHOWN_MAX: usize = 1_000;
+const LABEL_CHARS_MAX: usize = 1_000;
 
 /// The reason why a line is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -44,7 +44,7 @@ enum Reason {
 pub struct Rejections {
     first: Vec<String>,
     rejected: usize,
-    all: usize,
+    total: usize,
 }
 
 /// Uses Loki's message format, which is familiar to users from the logs of their collectors.
@@ -53,8 +53,10 @@ impl fmt::Display for Rejections {
         for line in &self.first {
             writeln!(out, "{line},")?;
         }
-        let Self { rejected, all, .. } = self;
-        write!(out, "total ignored: {rejected} out of {all}")
+        let Self {
+            rejected, total, ..
+        } = self;
+        write!(out, "total ignored: {rejected} out of {total}")
     }
 }
 
@@ -63,10 +65,10 @@ impl Rejections {
     pub fn of(batch: &mut Batch, now: Time, age_max: Time) -> Option<Self> {
         let mut rejection = Self::default();
         for (labels, lines) in &mut batch.streams {
-            rejection.all += lines.len();
-            let of_stream = stream_reason(labels);
+            rejection.total += lines.len();
+            let stream_reason = stream_reason(labels);
             lines.retain(|line| {
-                let reason = of_stream.or_else(|| line_reason(line, now, age_max));
+                let reason = stream_reason.or_else(|| line_reason(line, now, age_max));
                 reason.is_none_or(|reason| rejection.add(labels, line.time, reason))
             });
         }
@@ -82,12 +84,12 @@ impl Rejections {
     /// Records a rejected line. Always returns `false`, for use with `retain`.
     fn add(&mut self, labels: &Labels, time: Time, reason: Reason) -> bool {
         self.rejected += 1;
-        if self.first.len() < NAMED_MAX {
+        if self.first.len() < LISTED_MAX {
             let time = DateTime::from_timestamp_nanos(time.try_into().unwrap_or(i64::MAX));
             let time = time.to_rfc3339_opts(SecondsFormat::Nanos, true);
             let labels = labels.to_string();
             self.first.push(format!(
-                "entry with timestamp {time} ignored, reason: '{reason}' for stream: {labels:.SHOWN_MAX$}"
+                "entry with timestamp {time} ignored, reason: '{reason}' for stream: {labels:.LABEL_CHARS_MAX$}"
             ));
         }
         false

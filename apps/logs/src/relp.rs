@@ -72,14 +72,14 @@ pub async fn serve(
                 // Acknowledge the stored messages, so that the sender resends only the rejected
                 // messages.
                 let stored = lines.take(rejected);
-                let answers: String = stored.map(answer_to).collect();
-                stream.write_all(answers.as_bytes()).await?;
+                let responses: String = stored.map(response_to).collect();
+                stream.write_all(responses.as_bytes()).await?;
                 stream.flush().await?;
                 return Err(io::Error::other(StreamLimit));
             }
         }
-        let answers: String = frames.iter().map(answer_to).collect();
-        stream.write_all(answers.as_bytes()).await?;
+        let responses: String = frames.iter().map(response_to).collect();
+        stream.write_all(responses.as_bytes()).await?;
         stream.flush().await?;
         if frames.iter().any(|frame| frame.command == "close") {
             return Ok(());
@@ -104,20 +104,20 @@ async fn read_batch(
     Ok(frames)
 }
 
-fn answer_to(frame: &Frame) -> String {
+fn response_to(frame: &Frame) -> String {
     let number = &frame.number;
     match frame.command.as_str() {
-        "open" => answer(
+        "open" => response(
             number,
             "200 OK\nrelp_version=0\nrelp_software=little-raft\ncommands=syslog\n",
         ),
-        "syslog" => answer(number, "200 OK"),
+        "syslog" => response(number, "200 OK"),
         "close" => format!("{number} rsp 0\n0 serverclose 0\n"),
-        _ => answer(number, "500 unknown command"),
+        _ => response(number, "500 unknown command"),
     }
 }
 
-fn answer(number: &str, text: &str) -> String {
+fn response(number: &str, text: &str) -> String {
     format!("{number} rsp {} {text}\n", text.len())
 }
 

@@ -37,8 +37,10 @@ use crate::tenant::Tenants;
 const READERS_MAX: usize = 4;
 /// The maximum duration of a query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
-/// The maximum number of open tails, in total and per tenant. Each may hold large regular expressions.
-const TAILS_MAX: (usize, usize) = (256, 32);
+/// The maximum number of open tails, each of which may hold large regular expressions.
+const TAILS_MAX: usize = 256;
+/// The maximum number of open tails of one tenant.
+const TENANT_TAILS_MAX: usize = 32;
 /// The number of threads that run the pipelines of tails.
 const TAIL_THREADS: usize = 2;
 /// The maximum number of small requests that are decoded concurrently.
@@ -140,7 +142,7 @@ impl Service {
                     .push(self.command(Vec::new()))
                     .await
                     .ok()
-                    .map(|it| it.policy),
+                    .map(|result| result.policy),
                 known => known.ok().flatten(),
             };
             match policy {
@@ -239,7 +241,7 @@ impl Service {
             disk,
             new_lines,
             memory: MemoryBudget::new(),
-            tails: Permits::new(TAILS_MAX.0, TAILS_MAX.1),
+            tails: Permits::new(TAILS_MAX, TENANT_TAILS_MAX),
             tail_threads: Permits::new(TAIL_THREADS, 1),
             clock,
             initial,
@@ -277,9 +279,9 @@ impl Service {
         decode: impl FnOnce() -> Result<T, HttpError> + Send + 'static,
     ) -> Result<T, HttpError> {
         let permits = bytes.clamp(BODY_BYTES_MAX / DECODERS_MAX, BODY_BYTES_MAX);
-        let turn = Arc::clone(&self.decoders).acquire_many_owned(permits as u32);
-        let turn = turn.await.map_err(HttpError::unavailable)?;
-        on_thread(turn, |_| decode()).await
+        let permit = Arc::clone(&self.decoders).acquire_many_owned(permits as u32);
+        let permit = permit.await.map_err(HttpError::unavailable)?;
+        on_thread(permit, |_| decode()).await
     }
 
     /// Returns the command that adds `batches` in order.
@@ -336,21 +338,21 @@ impl Service {
         tenants: Tenants,
         inspect: impl FnOnce(&Logs, IsCanceled<'_>) -> Result<T, HttpError> + Send + 'static,
     ) -> Result<T, HttpError> {
-        let turn = self.unless_isolated(self.readers.acquire(&tenants)).await?;
+        let permit = self.unless_isolated(self.readers.acquire(&tenants)).await?;
         // Clone the state only after acquiring the permit, so that queued queries do not keep old
         // files and memory in use.
         let logs = self.unless_isolated(self.logs()).await?;
         let logs = logs.map_err(HttpError::unavailable)?;
         let logs = logs.unexpired(self.time());
-        let read = on_thread(turn, move |is_canceled| {
+        let read = on_thread(permit, move |is_canceled| {
             inspect(
                 &logs.scoped(|labels| tenants.visible_labels(labels)),
                 is_canceled,
             )
         });
         let reason = "the query timed out; select fewer lines or use a cheaper filter";
-        let late = |_| HttpError::new(StatusCode::GATEWAY_TIMEOUT, reason);
-        timeout(QUERY_TIMEOUT, read).await.map_err(late)?
+        let timed_out = |_| HttpError::new(StatusCode::GATEWAY_TIMEOUT, reason);
+        timeout(QUERY_TIMEOUT, read).await.map_err(timed_out)?
     }
 }
 
@@ -360,17 +362,17 @@ impl Service {
 /// # Errors
 /// Returns the error of `work`.
 pub async fn on_thread<T: Send + 'static>(
-    turn: impl Send + 'static,
+    permit: impl Send + 'static,
     work: impl FnOnce(IsCanceled<'_>) -> Result<T, HttpError> + Send + 'static,
 ) -> Result<T, HttpError> {
-    let (answer, answered) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     spawn_blocking(move || {
-        let _turn = turn;
-        let result = work(&|| answer.is_closed());
+        let _permit = permit;
+        let result = work(&|| sender.is_closed());
         // This fails only if the caller was canceled.
-        let _ = answer.send(result);
+        let _ = sender.send(result);
     });
-    answered.await.map_err(HttpError::unavailable)?
+    receiver.await.map_err(HttpError::unavailable)?
 }
 
 fn is_disk_full(error: &StartError) -> bool {

@@ -21,22 +21,22 @@ fn push(chance: &mut Chance<'_>) -> Vec<u8> {
             metadata: Labels::from_iter([("id".to_owned(), chance.below(9).to_string())]),
         });
     }
-    let name = [chance.below(200) as u8; 16];
-    let name = (chance.below(2) == 0).then_some(name);
+    let idempotency_key = [chance.below(200) as u8; 16];
+    let idempotency_key = (chance.below(2) == 0).then_some(idempotency_key);
     let streams = vec![(labels, lines)];
     // All timestamps are in 1970, so only the size limit removes lines. The low size limit also
     // keeps chunks small.
-    let keep = Retention {
+    let retention = Retention {
         age: u64::MAX / 2,
         bytes: 2_000 + chance.below(2_000),
     };
     Command::Push {
         batches: vec![Batch {
-            name,
-            drops_repeated: chance.below(2) == 0,
+            idempotency_key,
+            deduplicate: chance.below(2) == 0,
             streams,
         }],
-        initial: keep.into(),
+        initial: retention.into(),
     }
     .to_bytes()
 }

@@ -39,18 +39,18 @@ fn added(machine: &mut Machine, index: u64, bytes: u64) -> u64 {
     let lines = [line(2), line(1)];
     let streams = ["mail", "web"].map(|app| (labels(app), lines.to_vec()));
     let context = Context::new(index, SystemTime::UNIX_EPOCH);
-    let keep = Retention {
+    let retention = Retention {
         age: Time::MAX,
         bytes,
     };
-    machine.logs.policy = Some(keep.into());
+    machine.logs.policy = Some(retention.into());
     let push = Command::Push {
         batches: vec![Batch {
-            name: None,
-            drops_repeated: true,
+            idempotency_key: None,
+            deduplicate: true,
             streams: streams.into(),
         }],
-        initial: keep.into(),
+        initial: retention.into(),
     };
     let pushed = machine.apply(push.to_bytes().into(), &context);
     pushed.unwrap().lines
@@ -122,11 +122,11 @@ fn timestamps_are_read_without_lines() {
     let disk = SimDisk::default();
     let mut machine = open(&disk);
     push(&mut machine, 1, 10_000);
-    let read = |machine: &Machine, needed: &str, is_alike| {
+    let read = |machine: &Machine, needed: &str, share_points| {
         let [part] = &machine.logs.parts(0..12, false, |_| true)[..] else {
             panic!("expected one chunk");
         };
-        let times = part.read_times(|name| name == needed, |_, _| is_alike);
+        let times = part.read_times(|name| name == needed, |_, _| share_points);
         let times = times.expect("files should be intact")?;
         let times = times.into_iter();
         Some(times.map(|(_, times)| times).collect::<Vec<_>>())
@@ -147,9 +147,9 @@ fn snapshot_transfers_chunks_and_new_lines() {
     let disk = SimDisk::default();
     let other = SimDisk::default();
     let mut machine = open(&disk);
-    let mut behind = open(&other);
-    push(&mut behind, 1, 10_000);
-    commit(&mut behind, 1);
+    let mut lagging = open(&other);
+    push(&mut lagging, 1, 10_000);
+    commit(&mut lagging, 1);
     for index in 1..4 {
         push(&mut machine, index, 10_000);
     }
@@ -162,24 +162,27 @@ fn snapshot_transfers_chunks_and_new_lines() {
     commit(&mut machine, 4);
 
     // Without a commit, a restart returns to the old state.
-    behind
+    lagging
         .restore(&mut &bytes[..])
         .expect("snapshot should be intact");
-    assert_eq!(mail(&behind).unwrap(), mail(&machine).unwrap());
-    drop(behind);
-    let mut behind = open(&other);
-    assert_eq!((mail(&behind).unwrap().len(), chunks(&other).len()), (2, 1));
+    assert_eq!(mail(&lagging).unwrap(), mail(&machine).unwrap());
+    drop(lagging);
+    let mut lagging = open(&other);
+    assert_eq!(
+        (mail(&lagging).unwrap().len(), chunks(&other).len()),
+        (2, 1)
+    );
 
-    let cut = behind.restore(&mut &bytes[..bytes.len() - 1]);
-    assert!(cut.is_err());
-    behind
+    let truncated = lagging.restore(&mut &bytes[..bytes.len() - 1]);
+    assert!(truncated.is_err());
+    lagging
         .restore(&mut &bytes[..])
         .expect("snapshot should be intact");
-    commit(&mut behind, 4);
-    drop(behind);
-    let behind = open(&other);
-    assert_eq!(mail(&behind).unwrap(), mail(&machine).unwrap());
-    assert_eq!(behind.digest(), machine.digest());
+    commit(&mut lagging, 4);
+    drop(lagging);
+    let lagging = open(&other);
+    assert_eq!(mail(&lagging).unwrap(), mail(&machine).unwrap());
+    assert_eq!(lagging.digest(), machine.digest());
     assert_eq!(chunks(&other).len(), 3);
 }
 

@@ -6,7 +6,7 @@ use axum::http::StatusCode;
 use littleraft::error::ProposeError;
 
 use crate::error::HttpError;
-use crate::line::{Batch, Streams, name};
+use crate::line::{Batch, Streams, idempotency_key};
 use crate::logs::StreamLimit;
 use crate::memory::MemoryPermit;
 use crate::rejection::Rejections;
@@ -28,8 +28,8 @@ pub async fn store(
     service.disk.admit().map_err(HttpError::unavailable)?;
     service.catch_up().await.map_err(HttpError::unavailable)?;
     let bytes = body.len();
-    let own = Arc::clone(service);
-    let prepared = service.decode(bytes, move || prepare(&own, &tenant, parse(&body)?));
+    let shared = Arc::clone(service);
+    let prepared = service.decode(bytes, move || prepare(&shared, &tenant, parse(&body)?));
     let (command, rejection) = prepared.await?;
     if let Some(command) = command {
         permit.grow(command.len()).map_err(HttpError::unavailable)?;
@@ -56,8 +56,8 @@ fn prepare(
     // for labels.
     tenant.assign(&mut streams);
     let mut batch = Batch {
-        name: None,
-        drops_repeated: true,
+        idempotency_key: None,
+        deduplicate: true,
         streams,
     };
     let rejection = service.remove_invalid(&mut batch);
@@ -66,17 +66,17 @@ fn prepare(
     }
     // The idempotency key covers only the stored lines, so that a retry can add lines that were
     // rejected for being too far in the future.
-    batch.name = Some(name_of(&batch.streams)?);
+    batch.idempotency_key = Some(key_of(&batch.streams)?);
     Ok((Some(service.command(vec![batch])), rejection))
 }
 
 /// Derives an idempotency key from the lines. The key does not depend on the order of the streams,
 /// because a collector may reorder them when it retries.
-fn name_of(streams: &Streams) -> Result<[u8; 16], HttpError> {
+fn key_of(streams: &Streams) -> Result<[u8; 16], HttpError> {
     let mut streams: Vec<_> = streams.iter().collect();
     streams.sort_by_key(|(labels, _)| labels);
-    let content = postcard::to_stdvec(&streams).map_err(HttpError::bad)?;
-    Ok(name(&content))
+    let content = postcard::to_stdvec(&streams).map_err(HttpError::bad_request)?;
+    Ok(idempotency_key(&content))
 }
 
 #[cfg(test)]
@@ -100,9 +100,9 @@ mod tests {
             });
             streams.collect()
         };
-        let name = |apps: &[&str]| name_of(&streams(apps)).expect("streams should serialize");
-        assert_eq!(name(&["a1", "b1", "a2"]), name(&["b1", "a1", "a2"]));
+        let key = |apps: &[&str]| key_of(&streams(apps)).expect("streams should serialize");
+        assert_eq!(key(&["a1", "b1", "a2"]), key(&["b1", "a1", "a2"]));
         // The order of lines within a stream matters.
-        assert_ne!(name(&["a1", "b1", "a2"]), name(&["a2", "b1", "a1"]));
+        assert_ne!(key(&["a1", "b1", "a2"]), key(&["a2", "b1", "a1"]));
     }
 }

@@ -9,16 +9,16 @@ use crate::logql::Entry;
 
 /// The header with which Grafana requests metadata separately from labels.
 const FLAGS: &str = "x-loki-response-encoding-flags";
-const APART: &str = "categorize-labels";
+const CATEGORIZE_LABELS: &str = "categorize-labels";
 
 /// Where a response puts the metadata and the extracted labels of lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
     /// The metadata is merged into the stream labels, so that lines with different metadata form
     /// different streams.
-    Together,
+    Merged,
     /// The metadata is returned with each line, separately from the stream labels.
-    Apart,
+    Categorized,
 }
 
 impl Encoding {
@@ -26,18 +26,18 @@ impl Encoding {
     pub fn of(headers: &HeaderMap) -> Self {
         let flags = headers.get(FLAGS).and_then(|flags| flags.to_str().ok());
         let mut flags = flags.unwrap_or_default().split(',');
-        if flags.any(|flag| flag.trim() == APART) {
-            Self::Apart
+        if flags.any(|flag| flag.trim() == CATEGORIZE_LABELS) {
+            Self::Categorized
         } else {
-            Self::Together
+            Self::Merged
         }
     }
 
     /// Returns the `encodingFlags` of the response.
     pub fn flags(self) -> &'static [&'static str] {
         match self {
-            Self::Together => &[],
-            Self::Apart => &[APART],
+            Self::Merged => &[],
+            Self::Categorized => &[CATEGORIZE_LABELS],
         }
     }
 }
@@ -54,12 +54,12 @@ pub struct Stream<'a> {
 struct Value<'a>(
     String,
     &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")] Option<More<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")] Option<LineLabels<'a>>,
 );
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct More<'a> {
+struct LineLabels<'a> {
     structured_metadata: Pairs<'a>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     parsed: &'a BTreeMap<String, String>,
@@ -85,17 +85,17 @@ impl Serialize for Pairs<'_> {
 pub fn streams<'a>(entries: &'a [Entry<'_>], encoding: Encoding) -> Vec<Stream<'a>> {
     let mut streams: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for entry in entries {
-        let (stream, more) = match encoding {
-            Encoding::Together => (Pairs::new(entry.labels()), None),
-            Encoding::Apart => {
-                let more = More {
+        let (stream, line_labels) = match encoding {
+            Encoding::Merged => (Pairs::new(entry.labels()), None),
+            Encoding::Categorized => {
+                let line_labels = LineLabels {
                     structured_metadata: Pairs::new(entry.metadata()),
                     parsed: &entry.parsed,
                 };
-                (Pairs::new(entry.line.labels.iter()), Some(more))
+                (Pairs::new(entry.line.labels.iter()), Some(line_labels))
             }
         };
-        let value = Value(entry.line.record.time.to_string(), &entry.text, more);
+        let value = Value(entry.line.record.time.to_string(), &entry.text, line_labels);
         streams.entry(stream).or_default().push(value);
     }
     let streams = streams.into_iter();

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 use syslog_loose::{Message, Protocol, Variant, parse_message};
 
-use crate::line::{Batch, Record, Time, name};
+use crate::line::{Batch, Record, Time, idempotency_key};
 use crate::rejection::{FUTURE_MAX, LINE_BYTES_MAX};
 
 /// The start of the structured data element that holds a message's UUID.
@@ -74,11 +74,11 @@ pub fn batch(message: &[u8], arrival: Arrival) -> Batch {
     };
     Batch {
         // The key covers the whole message, because a misconfigured sender may repeat a UUID.
-        name: (!uuid.trim().is_empty()).then(|| name(message.as_bytes())),
+        idempotency_key: (!uuid.trim().is_empty()).then(|| idempotency_key(message.as_bytes())),
         // Syslog timestamps may have a resolution of one second, and each message is a separate
         // batch, so identical lines are not necessarily duplicates. Only the UUID identifies a
         // duplicate.
-        drops_repeated: false,
+        deduplicate: false,
         streams: vec![(labels.into_iter().filter_map(present).collect(), vec![line])],
     }
 }

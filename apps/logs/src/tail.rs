@@ -51,8 +51,8 @@ pub async fn tail(
     let select = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
         let query = params.query()?;
         let selects = |labels: &_| query.selects(labels);
-        let has = |line: &_| query.has(line);
-        let lines = logs.select(times, true, limit, selects, has, is_canceled)?;
+        let matches = |line: &_| query.matches(line);
+        let lines = logs.select(times, true, limit, selects, matches, is_canceled)?;
         Ok((query, lines, logs.last_line()))
     };
     let tenants = Tenants::from(tenant);
@@ -60,7 +60,7 @@ pub async fn tail(
         let reason = "too many open tails; close one, or retry later";
         return Err(HttpError::new(StatusCode::TOO_MANY_REQUESTS, reason));
     };
-    let (query, mut lines, seen) = service.read(tenants.clone(), select).await?;
+    let (query, mut lines, last_line) = service.read(tenants.clone(), select).await?;
     lines.reverse();
     let mut memory = service.memory.permit();
     let bytes = lines.iter().map(|line| line.record.bytes()).sum();
@@ -76,7 +76,7 @@ pub async fn tail(
             encoding,
             socket,
             new_lines,
-            seen,
+            last_line,
         };
         match service.unless_isolated(tail.run(lines, memory)).await {
             Err(isolated) => tail.close(&isolated.to_string()).await,
@@ -95,7 +95,7 @@ struct Tail {
     socket: WebSocket,
     new_lines: broadcast::Receiver<Arc<[Line]>>,
     /// The number of the last line that has been considered.
-    seen: u64,
+    last_line: u64,
 }
 
 /// The reason why a tail ends.
@@ -129,7 +129,7 @@ impl Tail {
         // client receives the missing lines when it reconnects.
         if added
             .first()
-            .is_some_and(|line| line.number > self.seen + 1)
+            .is_some_and(|line| line.number > self.last_line + 1)
         {
             return Err(Stop::Disconnect);
         }
@@ -140,9 +140,11 @@ impl Tail {
                 ..line.clone()
             })
         };
-        let unseen = added.iter().filter(|line| line.number > self.seen);
+        let unseen = added.iter().filter(|line| line.number > self.last_line);
         let lines = unseen.filter_map(visible).collect();
-        self.seen = self.seen.max(added.last().map_or(0, |line| line.number));
+        self.last_line = self
+            .last_line
+            .max(added.last().map_or(0, |line| line.number));
         Ok(lines)
     }
 
@@ -153,9 +155,9 @@ impl Tail {
             let query = Arc::clone(&self.query);
             let encoding = self.encoding;
             let memory = self.service.memory.permit();
-            let turn = self.service.tail_threads.acquire(&self.tenants);
+            let permit = self.service.tail_threads.acquire(&self.tenants);
             let slice = async move {
-                on_thread(turn.await, move |_| {
+                on_thread(permit.await, move |_| {
                     run_slice(&query, pending, encoding, memory)
                 })
                 .await

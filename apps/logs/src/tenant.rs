@@ -147,7 +147,7 @@ impl<S: Sync> FromRequestParts<S> for Tenants {
             [header] => Self::parse(&String::from_utf8_lossy(header.as_bytes())),
             _ => Err(TenantError::RepeatedHeader),
         };
-        let tenants = tenants.map_err(HttpError::bad)?;
+        let tenants = tenants.map_err(HttpError::bad_request)?;
         if let Some(id) = allowed.and_then(|allowed| tenants.0.difference(&allowed.0).next()) {
             let reason = format!("this user may not access the tenant {id:?}");
             return Err(HttpError::new(StatusCode::FORBIDDEN, reason));
@@ -163,7 +163,9 @@ impl<S: Sync> FromRequestParts<S> for Tenant {
         let Tenants(ids) = Tenants::from_request_parts(parts, state).await?;
         match <[String; 1]>::try_from(Vec::from_iter(ids)) {
             Ok([id]) => Ok(Self(id)),
-            Err(ids) => Err(HttpError::bad(TenantError::MultipleTenants(ids.len()))),
+            Err(ids) => Err(HttpError::bad_request(TenantError::MultipleTenants(
+                ids.len(),
+            ))),
         }
     }
 }

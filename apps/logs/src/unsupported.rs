@@ -20,9 +20,9 @@ const FORMATS: [&str; 2] = [
 pub fn check_parameter(name: &str, value: &str) -> Result<(), HttpError> {
     match (name, value) {
         (_, "") | ("interval" | "delay_for", "0" | "0s") => Ok(()),
-        ("interval" | "delay_for" | "regexp" | "shards", _) => Err(HttpError::bad(format!(
-            "the parameter {name:?} is not supported"
-        ))),
+        ("interval" | "delay_for" | "regexp" | "shards", _) => Err(HttpError::bad_request(
+            format!("the parameter {name:?} is not supported"),
+        )),
         _ => Ok(()),
     }
 }
@@ -32,7 +32,7 @@ pub async fn check_headers(request: Request) -> Result<Request, HttpError> {
     let headers = request.headers();
     if let Some(name) = HEADERS.iter().find(|name| headers.contains_key(**name)) {
         let reason = format!("the header {name:?} is not supported");
-        return Err(HttpError::bad(reason));
+        return Err(HttpError::bad_request(reason));
     }
     let accept = headers.get(ACCEPT).and_then(|value| value.to_str().ok());
     if let Some(format) = accept.filter(|format| FORMATS.contains(format)) {

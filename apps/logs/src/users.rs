@@ -63,8 +63,8 @@ impl Users {
                 }
                 None => (name, None),
             };
-            let login = format!("Basic {}", STANDARD.encode(format!("{name}:{password}")));
-            for header in [&login, &format!("Bearer {password}")] {
+            let authorization = format!("Basic {}", STANDARD.encode(format!("{name}:{password}")));
+            for header in [&authorization, &format!("Bearer {password}")] {
                 if *users.hashes.entry(hash(header)).or_insert(allowed.clone()) != allowed {
                     return Err(format!(
                         "line {number}: a user with other tenants has this password"
@@ -72,7 +72,7 @@ impl Users {
                 }
             }
             if users.first.is_empty() {
-                users.first = login;
+                users.first = authorization;
             }
         }
         if users.hashes.is_empty() {
@@ -86,13 +86,13 @@ impl Users {
     ///
     /// # Errors
     /// Never fails in practice, because Base64 is valid in a header.
-    pub fn login(&self) -> Result<HeaderValue, Box<dyn Error>> {
+    pub fn authorization(&self) -> Result<HeaderValue, Box<dyn Error>> {
         Ok(HeaderValue::from_str(&self.first)?)
     }
 
-    /// Returns the limits of the user whom `login` authenticates.
-    fn find(&self, login: &HeaderValue) -> Option<&Option<Allowed>> {
-        let (scheme, secret) = login.to_str().ok()?.split_once(' ')?;
+    /// Returns the limits of the user whom `authorization` authenticates.
+    fn find(&self, authorization: &HeaderValue) -> Option<&Option<Allowed>> {
+        let (scheme, secret) = authorization.to_str().ok()?.split_once(' ')?;
         // The scheme is case-insensitive.
         let mut known = ["Basic", "Bearer"].into_iter();
         let scheme = known.find(|known| scheme.eq_ignore_ascii_case(known))?;
@@ -101,23 +101,23 @@ impl Users {
     }
 }
 
-fn hash(login: &str) -> [u8; 32] {
-    Sha256::digest(login).into()
+fn hash(authorization: &str) -> [u8; 32] {
+    Sha256::digest(authorization).into()
 }
 
 /// Middleware that rejects unauthenticated requests.
 pub async fn check(State(users): State<Arc<Users>>, mut request: Request, next: Next) -> Response {
-    let login = request.headers().get(header::AUTHORIZATION);
-    if let Some(allowed) = login.and_then(|login| users.find(login)) {
+    let authorization = request.headers().get(header::AUTHORIZATION);
+    if let Some(allowed) = authorization.and_then(|authorization| users.find(authorization)) {
         if let Some(allowed) = allowed {
             request.extensions_mut().insert(allowed.clone());
         }
         return next.run(request).await;
     }
-    let how = [(header::WWW_AUTHENTICATE, "Basic realm=\"logs\"")];
+    let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"logs\"")];
     let reason = "authentication required: use Basic credentials from the user file, or a password as a \
          bearer token\n";
-    (StatusCode::UNAUTHORIZED, how, reason).into_response()
+    (StatusCode::UNAUTHORIZED, challenge, reason).into_response()
 }
 
 /// Middleware for a replica without users, which rejects all requests if the cluster requires
@@ -146,9 +146,9 @@ mod tests {
     fn basic_and_bearer_credentials_are_checked() {
         let users = Users::parse("# collectors\n\nann:s3:cret\nbob:t\n")
             .expect("user file should be valid");
-        let ann = users.login().expect("header should be valid");
+        let ann = users.authorization().expect("header should be valid");
         assert_eq!(ann, "Basic YW5uOnMzOmNyZXQ=");
-        for (login, is_known) in [
+        for (authorization, is_known) in [
             ("Basic YW5uOnMzOmNyZXQ=", true),
             ("basic YW5uOnMzOmNyZXQ=", true),
             ("Bearer s3:cret", true),
@@ -161,8 +161,8 @@ mod tests {
             ("Bearer ", false),
             ("", false),
         ] {
-            let header = HeaderValue::from_static(login);
-            assert_eq!(users.find(&header).is_some(), is_known, "{login}");
+            let header = HeaderValue::from_static(authorization);
+            assert_eq!(users.find(&header).is_some(), is_known, "{authorization}");
         }
         for (text, reason) in [("", "no users"), ("a:b\nann", "line 2"), ("ann:", "line 1")] {
             assert!(Users::parse(text).expect_err(text).contains(reason));

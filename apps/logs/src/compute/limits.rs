@@ -20,16 +20,16 @@ pub const SAMPLES_MAX: usize = 8_000_000;
 pub enum LimitError {
     /// The step is zero, or the range ends before it starts.
     #[error("invalid range: the step must be positive, and the end must not precede the start")]
-    NoEvalTimes,
+    InvalidRange,
     /// There are too many points per series.
     #[error("too many points per series (limit: {SERIES_POINTS_MAX}); increase the step")]
-    EvalTimes,
+    SeriesPoints,
     /// There are too many series.
     #[error(
         "too many points in all series (limit: {TOTAL_POINTS_MAX}); increase the step, or aggregate \
          with `sum by (...)`"
     )]
-    Numbers,
+    TotalPoints,
     /// The labels of the series are too large.
     #[error(
         "series labels are too large (limit: {LABEL_BYTES_MAX} bytes); aggregate with `sum by \
@@ -56,7 +56,7 @@ impl Budget {
         self.points += points;
         self.label_bytes += labels.bytes();
         if self.points > TOTAL_POINTS_MAX {
-            return Err(LimitError::Numbers);
+            return Err(LimitError::TotalPoints);
         }
         if self.label_bytes > LABEL_BYTES_MAX {
             return Err(LimitError::Labels);

@@ -23,10 +23,10 @@ use crate::logs::{IsCanceled, Logs, SelectError, check_canceled};
 pub type Series = Vec<(Time, f64)>;
 
 /// An optional value for each evaluation time.
-type Numbers = Vec<Option<f64>>;
+type Values = Vec<Option<f64>>;
 
 /// The values of each series.
-type Matrix = BTreeMap<Labels, Numbers>;
+type Matrix = BTreeMap<Labels, Values>;
 
 /// An error from evaluating a metric query.
 #[derive(Debug, Error)]
@@ -58,8 +58,8 @@ pub fn evaluate(
         is_canceled,
         budget: Budget::default(),
     };
-    let with_times = |(labels, numbers): (Labels, Numbers)| {
-        let points = eval_times.iter().zip(numbers);
+    let with_times = |(labels, values): (Labels, Values)| {
+        let points = eval_times.iter().zip(values);
         let series: Series = points
             .filter_map(|(time, number)| Some((time, number?)))
             .collect();
@@ -80,8 +80,8 @@ impl Evaluator<'_> {
     fn matrix(&mut self, metric: &Metric) -> Result<Matrix, EvalError> {
         let matrix = match metric {
             Metric::Scalar(number) | Metric::Vector(number) => {
-                let numbers = vec![Some(*number); self.eval_times.count()];
-                [(Labels::default(), numbers)].into()
+                let values = vec![Some(*number); self.eval_times.count()];
+                [(Labels::default(), values)].into()
             }
             Metric::Range(range) => {
                 Accumulator::new(range, self.eval_times, &mut self.budget, self.is_canceled)

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, hash_map};
 
-use super::{Budget, EvalError, EvalTimes, Matrix, Numbers};
+use super::{Budget, EvalError, EvalTimes, Matrix, Values};
 use crate::line::{Labels, Line, Time};
 use crate::logql::{DETECTED_LEVEL, Entry, Function, Operator, RangeAggregation, labeled_level};
 use crate::logs::{IsCanceled, Logs, ReadUnit, SelectError, check_canceled};
@@ -109,9 +109,9 @@ impl<'a> Accumulator<'a> {
         let points = |time: &Time| eval_times.points(*time, metric.range, metric.offset);
         while let Some((enter, leave)) = times.first().map(points) {
             let count = times.partition_point(|time| points(time) == (enter, leave));
-            for (at, lines) in [(enter, count as i64), (leave, -(count as i64))] {
-                changes[at].0 += lines;
-                changes[at].1 += lines * entry.text.len() as i64;
+            for (index, lines) in [(enter, count as i64), (leave, -(count as i64))] {
+                changes[index].0 += lines;
+                changes[index].1 += lines * entry.text.len() as i64;
             }
             times = &times[count..];
         }
@@ -120,7 +120,7 @@ impl<'a> Accumulator<'a> {
 
     fn tally(&mut self, entry: &Entry<'_>) -> Result<&mut Tally, EvalError> {
         Ok(
-            match self.series.entry(self.metric.grouping.of_entry(entry)) {
+            match self.series.entry(self.metric.grouping.entry_key(entry)) {
                 hash_map::Entry::Occupied(series) => series.into_mut(),
                 hash_map::Entry::Vacant(series) => {
                     let points = self.eval_times.count();
@@ -138,24 +138,24 @@ impl<'a> Accumulator<'a> {
         let mut matrix = Matrix::new();
         let seconds = self.metric.range as f64 / 1e9;
         for (labels, Tally { changes, samples }) in std::mem::take(&mut self.series) {
-            let numbers = match self.metric.function {
+            let values = match self.metric.function {
                 Function::Lines | Function::Absent => totals(&changes, |lines, _| lines),
                 Function::LinesPerSecond => totals(&changes, |lines, _| lines / seconds),
                 Function::Bytes => totals(&changes, |_, bytes| bytes),
                 Function::BytesPerSecond => totals(&changes, |_, bytes| bytes / seconds),
                 Function::Unwrapped(operator) => self.windows(samples, operator)?,
             };
-            matrix.insert(labels, numbers);
+            matrix.insert(labels, values);
         }
         if self.metric.function == Function::Absent {
-            let absent = |at: usize| {
+            let absent = |index: usize| {
                 matrix
                     .values()
-                    .all(|numbers| numbers[at].is_none())
+                    .all(|values| values[index].is_none())
                     .then_some(1.0)
             };
-            let numbers = (0..self.eval_times.count()).map(absent).collect();
-            return Ok([(self.metric.query.required_labels(), numbers)].into());
+            let values = (0..self.eval_times.count()).map(absent).collect();
+            return Ok([(self.metric.query.required_labels(), values)].into());
         }
         Ok(matrix)
     }
@@ -165,20 +165,20 @@ impl<'a> Accumulator<'a> {
         &self,
         mut samples: Vec<(Time, f64)>,
         operator: Operator,
-    ) -> Result<Numbers, SelectError> {
+    ) -> Result<Values, SelectError> {
         samples.sort_unstable_by_key(|(time, _)| *time);
-        let window = |at| {
+        let window = |index| {
             check_canceled(self.is_canceled)?;
-            let start = samples.partition_point(|(time, _)| self.points(*time).1 <= at);
-            let end = samples.partition_point(|(time, _)| self.points(*time).0 <= at);
-            Ok(operator.of(samples[start..end].iter().map(|(_, value)| *value)))
+            let start = samples.partition_point(|(time, _)| self.points(*time).1 <= index);
+            let end = samples.partition_point(|(time, _)| self.points(*time).0 <= index);
+            Ok(operator.apply(samples[start..end].iter().map(|(_, value)| *value)))
         };
         (0..self.eval_times.count()).map(window).collect()
     }
 }
 
 /// Applies `function` to the number of lines and bytes in each non-empty window.
-fn totals(changes: &[(i64, i64)], function: impl Fn(f64, f64) -> f64) -> Numbers {
+fn totals(changes: &[(i64, i64)], function: impl Fn(f64, f64) -> f64) -> Values {
     let mut lines = 0;
     let mut bytes = 0;
     let number = |(more_lines, more_bytes): &(i64, i64)| {

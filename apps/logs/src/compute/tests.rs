@@ -17,7 +17,7 @@ fn labels(labels: &[(&str, &str)]) -> Labels {
 
 /// Stores lines either in one chunk or in the buffer of new lines.
 fn store(streams: Streams, is_chunk: bool) -> Logs {
-    let keep = Retention {
+    let retention = Retention {
         age: Time::MAX,
         bytes: if is_chunk { 0 } else { u64::MAX },
     };
@@ -28,7 +28,7 @@ fn store(streams: Streams, is_chunk: bool) -> Logs {
             streams,
             ..Batch::default()
         },
-        keep,
+        retention,
     );
     logs
 }
@@ -73,7 +73,7 @@ fn series(query: &str, eval_times: EvalTimes) -> Result<Vec<(String, Series)>, E
 #[test]
 fn lines_count_within_their_window() {
     let eval_times =
-        EvalTimes::each(10 * SECOND, 10 * SECOND, 45 * SECOND).expect("range should be valid");
+        EvalTimes::range(10 * SECOND, 10 * SECOND, 45 * SECOND).expect("range should be valid");
     assert_eq!(eval_times.lines(10 * SECOND, 0), 1..40 * SECOND + 1);
     for (query, expected) in [
         (
@@ -120,7 +120,7 @@ fn lines_count_within_their_window() {
 /// Checks the values at 10, 20, 30 and 40 seconds, which are written as `time:value`.
 #[track_caller]
 fn check(query: &str, expected: &str) {
-    let times = EvalTimes::each(10 * SECOND, 10 * SECOND, 40 * SECOND).unwrap();
+    let times = EvalTimes::range(10 * SECOND, 10 * SECOND, 40 * SECOND).unwrap();
     let mut words = Vec::new();
     for (labels, points) in series(query, times).unwrap() {
         words.push(labels.replace('"', ""));
@@ -179,7 +179,7 @@ fn metrics_use_the_pipeline_output() {
         "rate({} | json [1m])",
         "min_over_time({} | unwrap app [1m])",
     ] {
-        let result = series(query, EvalTimes::one(40 * SECOND));
+        let result = series(query, EvalTimes::instant(40 * SECOND));
         assert!(matches!(result, Err(EvalError::Pipeline(..))), "{query}");
     }
 }
@@ -212,8 +212,8 @@ fn chunks_and_new_lines_count_the_same() {
     let stream = |label| (labels(&[label]), (0..100).map(record).collect());
     let streams = vec![stream(("app", "mail")), stream(("level", "info"))];
     let stores = [false, true].map(|is_chunk| store(streams.clone(), is_chunk));
-    let range = EvalTimes::each(10 * SECOND, 100 * SECOND, 200 * SECOND).unwrap();
-    for times in [range, EvalTimes::one(310 * SECOND)] {
+    let range = EvalTimes::range(10 * SECOND, 100 * SECOND, 200 * SECOND).unwrap();
+    for times in [range, EvalTimes::instant(310 * SECOND)] {
         for query in [
             "count_over_time({}[25s])",
             "count_over_time({level=`info`}[1h])",
@@ -240,7 +240,7 @@ fn series_label_size_is_limited() {
 fn unwrapped_values_are_limited() {
     let mut evaluator = Evaluator {
         logs: &sample(),
-        eval_times: EvalTimes::one(40 * SECOND),
+        eval_times: EvalTimes::instant(40 * SECOND),
         is_canceled: &|| false,
         budget: Budget::default(),
     };
@@ -253,7 +253,7 @@ fn unwrapped_values_are_limited() {
 #[test]
 fn evaluation_can_be_canceled_between_windows() {
     let metric = Metric::parse("sum_over_time({} | unwrap trace_id [1h])").unwrap();
-    let times = EvalTimes::each(SECOND, 0, 999 * SECOND).unwrap();
+    let times = EvalTimes::range(SECOND, 0, 999 * SECOND).unwrap();
     let checks = AtomicUsize::new(0);
     let is_canceled = || checks.fetch_add(1, Ordering::Relaxed) > 100;
     let result = evaluate(&sample(), &metric, times, &is_canceled);
@@ -265,10 +265,13 @@ fn evaluation_can_be_canceled_between_windows() {
 
 #[test]
 fn excessive_queries_are_rejected() {
-    assert_eq!(EvalTimes::each(0, 1, 2), Err(LimitError::NoEvalTimes));
-    assert_eq!(EvalTimes::each(1, 2, 1), Err(LimitError::NoEvalTimes));
-    assert!(EvalTimes::each(1, 0, 10_999).is_ok());
-    assert_eq!(EvalTimes::each(1, 0, 11_000), Err(LimitError::EvalTimes));
+    assert_eq!(EvalTimes::range(0, 1, 2), Err(LimitError::InvalidRange));
+    assert_eq!(EvalTimes::range(1, 2, 1), Err(LimitError::InvalidRange));
+    assert!(EvalTimes::range(1, 0, 10_999).is_ok());
+    assert_eq!(
+        EvalTimes::range(1, 0, 11_000),
+        Err(LimitError::SeriesPoints)
+    );
     let record = |number: u64| Record {
         metadata: labels(&[("trace_id", &number.to_string())]),
         ..Record::default()
@@ -277,7 +280,7 @@ fn excessive_queries_are_rejected() {
         vec![(Labels::default(), (0..60).map(record).collect())],
         false,
     );
-    let eval_times = EvalTimes::each(1, 0, 10_999).expect("range should be valid");
+    let eval_times = EvalTimes::range(1, 0, 10_999).expect("range should be valid");
     for (query, is_allowed) in [
         ("count_over_time({}[1m])", false),
         ("max(count_over_time({}[1m]))", false),

@@ -16,7 +16,7 @@ pub struct EvalTimes {
 
 impl EvalTimes {
     /// Returns the single evaluation time of an instant query.
-    pub fn one(time: Time) -> Self {
+    pub fn instant(time: Time) -> Self {
         Self {
             first: time,
             step: 1,
@@ -28,11 +28,11 @@ impl EvalTimes {
     ///
     /// # Errors
     /// Returns an error if the range contains no evaluation times, or too many.
-    pub fn each(step: Time, first: Time, last: Time) -> Result<Self, LimitError> {
-        let range = last.checked_sub(first).ok_or(LimitError::NoEvalTimes)?;
-        let after_first = range.checked_div(step).ok_or(LimitError::NoEvalTimes)?;
+    pub fn range(step: Time, first: Time, last: Time) -> Result<Self, LimitError> {
+        let range = last.checked_sub(first).ok_or(LimitError::InvalidRange)?;
+        let after_first = range.checked_div(step).ok_or(LimitError::InvalidRange)?;
         if after_first >= SERIES_POINTS_MAX {
-            return Err(LimitError::EvalTimes);
+            return Err(LimitError::SeriesPoints);
         }
         let count = after_first as usize + 1;
         Ok(Self { first, step, count })
@@ -43,7 +43,7 @@ impl EvalTimes {
     }
 
     pub(super) fn iter(self) -> impl Iterator<Item = Time> {
-        (0..self.count as u64).map(move |at| self.first + at * self.step)
+        (0..self.count as u64).map(move |index| self.first + index * self.step)
     }
 
     /// Returns the time range of the lines that must be read, given that each point covers a window
@@ -57,12 +57,15 @@ impl EvalTimes {
     /// Returns the indexes of the points at which a line enters and leaves such a window.
     pub(super) fn points(self, time: Time, range: Time, offset: Time) -> (usize, usize) {
         let time = time.saturating_add(offset);
-        (self.from(time), self.from(time.saturating_add(range)))
+        (
+            self.first_index_from(time),
+            self.first_index_from(time.saturating_add(range)),
+        )
     }
 
     /// Returns the index of the first point at or after `time`, or `count` if there is none.
-    fn from(self, time: Time) -> usize {
-        let at = time.saturating_sub(self.first).div_ceil(self.step) as usize;
-        at.min(self.count)
+    fn first_index_from(self, time: Time) -> usize {
+        let index = time.saturating_sub(self.first).div_ceil(self.step) as usize;
+        index.min(self.count)
     }
 }

@@ -46,7 +46,7 @@ impl Grouping {
     }
 
     /// Returns whether the grouping includes a label.
-    pub fn has(&self, name: &str) -> bool {
+    pub fn includes(&self, name: &str) -> bool {
         match self {
             Self::By(names) => names.contains(name),
             Self::Without(names) => !names.contains(name),
@@ -54,12 +54,12 @@ impl Grouping {
     }
 
     /// Returns the grouping key for a label set.
-    pub fn of(&self, labels: &Labels) -> Labels {
-        labels.filter(|name| self.has(name))
+    pub fn key(&self, labels: &Labels) -> Labels {
+        labels.filter(|name| self.includes(name))
     }
 
     /// Returns the grouping key for an entry. As in Loki, an empty label differs from a missing one.
-    pub fn of_entry(&self, entry: &Entry<'_>) -> Labels {
+    pub fn entry_key(&self, entry: &Entry<'_>) -> Labels {
         let label = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         match self {
             Self::By(names) => names
@@ -68,7 +68,7 @@ impl Grouping {
                 .collect(),
             Self::Without(_) => entry
                 .labels()
-                .filter(|(name, _)| self.has(name))
+                .filter(|(name, _)| self.includes(name))
                 .map(label)
                 .collect(),
         }
@@ -81,7 +81,7 @@ impl Grouping {
             (Self::By(names), other) | (other, Self::By(names)) => Self::By(
                 names
                     .iter()
-                    .filter(|name| other.has(name))
+                    .filter(|name| other.includes(name))
                     .cloned()
                     .collect(),
             ),

@@ -99,9 +99,9 @@ fn select(
             .iter()
             .copied()
             .filter(|(_, path)| path[depth] == key);
-        let (here, nested): (Vec<_>, Vec<_>) =
+        let (leaves, nested): (Vec<_>, Vec<_>) =
             matching.partition(|(_, path)| path.len() == depth + 1);
-        for (name, _) in here {
+        for (name, _) in leaves {
             out.add(name, &label_value(value))?;
         }
         if !nested.is_empty() && is_container(value) {

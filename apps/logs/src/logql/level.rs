@@ -41,7 +41,7 @@ pub fn detect(line: &Line) -> &str {
 /// Returns the level that a label specifies.
 pub fn labeled_level(labels: &Labels) -> Option<&str> {
     let mut labels = labels.iter();
-    let (_, value) = labels.find(|(name, value)| is_among(name, &FIELDS) && !value.is_empty())?;
+    let (_, value) = labels.find(|(name, value)| is_one_of(name, &FIELDS) && !value.is_empty())?;
     Some(canonical(value).unwrap_or(value))
 }
 
@@ -55,12 +55,12 @@ fn otlp_level(metadata: &Labels) -> Option<&'static str> {
 fn field_level(text: &str) -> Option<&'static str> {
     if !text.trim_start().starts_with('{') {
         let mut fields = logfmt::fields(text).flatten();
-        return canonical(&fields.find(|(name, _)| is_among(name, &FIELDS))?.1);
+        return canonical(&fields.find(|(name, _)| is_one_of(name, &FIELDS))?.1);
     }
     let mut level = None;
     // A truncated line may still have a level before the syntax error.
     let _ = json::for_each_member(text, |key, value| {
-        if matches!(key, Key::Name(name) if is_among(&name, &FIELDS)) {
+        if matches!(key, Key::Name(name) if is_one_of(&name, &FIELDS)) {
             level = level.or_else(|| canonical(value.trim_matches('"')));
         }
         Ok(())
@@ -70,16 +70,16 @@ fn field_level(text: &str) -> Option<&'static str> {
 
 fn keyword_level(text: &str) -> Option<&'static str> {
     let mut words = text.split(|c: char| !c.is_alphanumeric() && c != '_');
-    canonical(words.find(|word| is_among(word, &KEYWORDS))?)
+    canonical(words.find(|word| is_one_of(word, &KEYWORDS))?)
 }
 
 fn canonical(level: &str) -> Option<&'static str> {
     let spellings = SPELLINGS
         .iter()
-        .find(|spellings| is_among(level, spellings));
+        .find(|spellings| is_one_of(level, spellings));
     spellings.map(|spellings| spellings[0])
 }
 
-fn is_among(word: &str, words: &[&str]) -> bool {
+fn is_one_of(word: &str, words: &[&str]) -> bool {
     words.iter().any(|other| word.eq_ignore_ascii_case(other))
 }

@@ -52,7 +52,7 @@ pub enum Expr {
     /// A log query.
     Lines(Query),
     /// A metric query.
-    Numbers(Metric),
+    Metric(Metric),
 }
 
 impl Expr {
@@ -64,7 +64,7 @@ impl Expr {
         if Cursor::new(text).is_at("{") {
             Query::parse(text).map(Self::Lines)
         } else {
-            Metric::parse(text).map(Self::Numbers)
+            Metric::parse(text).map(Self::Metric)
         }
     }
 }
@@ -240,7 +240,7 @@ impl Query {
 
     /// Returns whether a line of a selected stream passes all filters. This skips the stages after
     /// the last filter.
-    pub fn has(&self, line: &Line) -> bool {
+    pub fn matches(&self, line: &Line) -> bool {
         let last = self.stages.iter().rposition(Stage::is_filter);
         last.is_none_or(|last| run(&self.stages[..=last], line).is_some())
     }
@@ -253,6 +253,6 @@ impl Query {
 
 fn run<'a>(stages: &[Stage], line: &'a Line) -> Option<Entry<'a>> {
     let mut entry = Entry::new(line);
-    let is_kept = stages.iter().all(|stage| stage.apply(&mut entry));
-    is_kept.then_some(entry)
+    let passes = stages.iter().all(|stage| stage.apply(&mut entry));
+    passes.then_some(entry)
 }

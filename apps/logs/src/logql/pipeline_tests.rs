@@ -23,7 +23,7 @@ fn run(stages: &str, text: &str) -> Option<(String, String)> {
     let line = line(&[("app", "shop")], &[("user", "ann")], text);
     let query = Query::parse(&format!("{{}} {stages}")).expect(stages);
     let entry = query.process(&line);
-    assert_eq!(query.has(&line), entry.is_some(), "{stages}");
+    assert_eq!(query.matches(&line), entry.is_some(), "{stages}");
     let Entry {
         mut parsed, text, ..
     } = entry?;
@@ -82,7 +82,7 @@ fn failed_stage_keeps_the_line_with_an_error_label() {
 
 #[test]
 fn filters_compare_numbers_durations_and_text() {
-    for (filter, is_kept) in [
+    for (filter, passes) in [
         ("| n > 9 and n <= 1e1 and n = 10.0 and n != -1", true),
         ("| n < 10", false),
         ("| missing != 1", false),
@@ -102,7 +102,7 @@ fn filters_compare_numbers_durations_and_text() {
         ("# comment\n |= `x`", false),
     ] {
         let output = run(&format!("| logfmt {filter}"), r#"n=10 d=1m1.1s m="a\n#""#);
-        assert_eq!(output.is_some(), is_kept, "{filter}");
+        assert_eq!(output.is_some(), passes, "{filter}");
     }
 }
 

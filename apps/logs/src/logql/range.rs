@@ -125,7 +125,7 @@ impl RangeAggregation {
 
     /// Returns whether a label filter or the grouping depends on a label.
     pub fn needs(&self, label: &str) -> bool {
-        self.query.needs(label) || self.grouping.has(label)
+        self.query.needs(label) || self.grouping.includes(label)
     }
 }
 

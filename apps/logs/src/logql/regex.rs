@@ -36,7 +36,7 @@ pub fn translate(mut go: &str) -> String {
                 // A bracket at the start of a class is a literal.
                 let start = ["^]", "]", "^", ""]
                     .into_iter()
-                    .find(|it| go.starts_with(it));
+                    .find(|prefix| go.starts_with(prefix));
                 let start = start.unwrap_or_default();
                 out.push_str(&format!("[{}", start.replace(']', r"\]")));
                 (go, is_in_class) = (&go[start.len()..], true);

@@ -53,7 +53,7 @@ fn queries_select_lines() {
     ] {
         let parsed = Query::parse(query).expect(query);
         assert_eq!(
-            parsed.selects(&line.labels) && parsed.has(&line),
+            parsed.selects(&line.labels) && parsed.matches(&line),
             is_selected,
             "{query}"
         );

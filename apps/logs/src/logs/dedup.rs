@@ -30,7 +30,7 @@ impl Fingerprints {
     /// Removes the lines that an earlier request contained, and records the fingerprints of the
     /// remaining lines. Identical lines within one request are kept, because an application can log
     /// the same text twice in one clock tick.
-    pub fn remove_repeated(&mut self, streams: &mut [(Labels, Vec<Record>)]) {
+    pub fn remove_duplicates(&mut self, streams: &mut [(Labels, Vec<Record>)]) {
         let mut new = Vec::new();
         for (labels, lines) in streams {
             let stream = xxh3_64(&encode(labels));
@@ -69,26 +69,26 @@ mod tests {
 
     #[test]
     fn only_the_oldest_generation_is_dropped() {
-        let is_new = |seen: &mut Fingerprints, time| {
+        let is_new = |fingerprints: &mut Fingerprints, time| {
             let line = Record {
                 time,
                 ..Record::default()
             };
             let mut streams = [(Labels::default(), vec![line])];
-            seen.remove_repeated(&mut streams);
+            fingerprints.remove_duplicates(&mut streams);
             !streams[0].1.is_empty()
         };
         let others: OrdSet<_> = (1..GENERATION_LINES as u64).map(|hash| (0, hash)).collect();
-        let mut seen = Fingerprints {
+        let mut fingerprints = Fingerprints {
             newer: others.clone(),
             ..Fingerprints::default()
         };
-        assert!(is_new(&mut seen, 1) && is_new(&mut seen, 2));
-        assert!(!is_new(&mut seen, 1));
-        seen.newer = others.union(seen.newer);
-        assert_eq!(seen.count(), 2 * GENERATION_LINES);
-        assert!(is_new(&mut seen, 3));
-        assert_eq!(seen.count(), GENERATION_LINES + 1);
-        assert!(!is_new(&mut seen, 2) && is_new(&mut seen, 1));
+        assert!(is_new(&mut fingerprints, 1) && is_new(&mut fingerprints, 2));
+        assert!(!is_new(&mut fingerprints, 1));
+        fingerprints.newer = others.union(fingerprints.newer);
+        assert_eq!(fingerprints.count(), 2 * GENERATION_LINES);
+        assert!(is_new(&mut fingerprints, 3));
+        assert_eq!(fingerprints.count(), GENERATION_LINES + 1);
+        assert!(!is_new(&mut fingerprints, 2) && is_new(&mut fingerprints, 1));
     }
 }

@@ -26,9 +26,9 @@ pub use policy::{HOUR, Policy, PolicyChange, Retention};
 pub use read::{IsCanceled, RESULT_BYTES_MAX, ReadUnit, SelectError, StreamSize, check_canceled};
 
 /// The window in which a retried batch is deduplicated.
-const REPEATED_WITHIN: Time = 3_600 * 1_000_000_000;
+const DEDUP_WINDOW: Time = 3_600 * 1_000_000_000;
 /// The maximum number of idempotency keys to keep.
-const NAMES_MAX: usize = 1_000_000;
+const KEYS_MAX: usize = 1_000_000;
 /// The size at which the buffered new lines are turned into a chunk. The size is limited because no
 /// entries are applied while a chunk is being written.
 const CHUNK_BYTES: u64 = 16 << 20;
@@ -60,12 +60,12 @@ pub struct Logs {
     /// The older lines, in arrival order.
     chunks: OrdMap<u64, Chunk>,
     streams: OrdMap<u32, Stream>,
-    numbers: OrdMap<Arc<Labels>, u32>,
+    stream_ids: OrdMap<Arc<Labels>, u32>,
     budget: LabelBudget,
-    /// The idempotency keys of the last hour. `came` orders them by arrival time.
-    names: OrdSet<[u8; 16]>,
-    came: OrdSet<(Time, [u8; 16])>,
-    seen: Fingerprints,
+    /// The idempotency keys of the last hour. `keys_by_time` orders them by arrival time.
+    keys: OrdSet<[u8; 16]>,
+    keys_by_time: OrdSet<(Time, [u8; 16])>,
+    fingerprints: Fingerprints,
     /// Totals over all stored lines.
     lines: u64,
     bytes: u64,
@@ -97,7 +97,7 @@ impl Logs {
         let mut admitted = BTreeSet::new();
         let count = batch.streams.len();
         batch.streams.retain(|(labels, _)| {
-            if self.numbers.contains_key(labels) || admitted.contains(labels) {
+            if self.stream_ids.contains_key(labels) || admitted.contains(labels) {
                 return true;
             }
             let has_room = budget.has_room_for(labels);
@@ -112,22 +112,22 @@ impl Logs {
         }
         // Clear the idempotency key. Only part of the batch is stored, so a retry must not be
         // dropped as a duplicate.
-        batch.name = None;
+        batch.idempotency_key = None;
         Err(StreamLimit)
     }
 
     /// Adds a batch and applies the size limit. Returns the lines that were added, or no lines if
     /// the batch is a duplicate. `now` is the cluster time, which only measures intervals.
-    pub fn push(&mut self, now: Time, mut batch: Batch, keep: Retention) -> Vec<Line> {
+    pub fn push(&mut self, now: Time, mut batch: Batch, retention: Retention) -> Vec<Line> {
         self.expire_idempotency_keys(now);
-        if let Some(name) = batch.name {
-            if self.names.insert(name).is_some() {
+        if let Some(key) = batch.idempotency_key {
+            if self.keys.insert(key).is_some() {
                 return Vec::new();
             }
-            self.came.insert((now, name));
+            self.keys_by_time.insert((now, key));
         }
-        if batch.drops_repeated {
-            self.seen.remove_repeated(&mut batch.streams);
+        if batch.deduplicate {
+            self.fingerprints.remove_duplicates(&mut batch.streams);
         }
         if self.new.is_empty() {
             self.new_since = now;
@@ -157,31 +157,32 @@ impl Logs {
             .iter()
             .map(|line| line.record.bytes() as u64)
             .sum::<u64>();
-        self.end_chunk(now, keep);
-        self.remove_excess(keep.bytes);
+        self.seal_chunk(now, retention);
+        self.remove_excess(retention.bytes);
         added
     }
 
     /// Expires old idempotency keys.
     fn expire_idempotency_keys(&mut self, now: Time) {
-        while let Some((time, name)) = self.came.get_min().copied() {
-            if time + REPEATED_WITHIN > now && self.came.len() < NAMES_MAX {
+        while let Some((time, key)) = self.keys_by_time.get_min().copied() {
+            if time + DEDUP_WINDOW > now && self.keys_by_time.len() < KEYS_MAX {
                 return;
             }
-            self.came.remove(&(time, name));
-            self.names.remove(&name);
+            self.keys_by_time.remove(&(time, key));
+            self.keys.remove(&key);
         }
     }
 
     /// Returns the ID of a stream that receives new lines, creating the stream if necessary.
     fn stream(&mut self, labels: Labels) -> (u32, Arc<Labels>) {
-        let (number, labels) = match self.numbers.get_key_value(&labels) {
-            Some((labels, number)) => (*number, Arc::clone(labels)),
+        let (id, labels) = match self.stream_ids.get_key_value(&labels) {
+            Some((labels, id)) => (*id, Arc::clone(labels)),
             None => {
                 let labels = Arc::new(labels);
-                self.last_stream = self.free_stream_number();
+                self.last_stream = self.free_stream_id();
                 self.budget.add(&labels);
-                self.numbers.insert(Arc::clone(&labels), self.last_stream);
+                self.stream_ids
+                    .insert(Arc::clone(&labels), self.last_stream);
                 let stream = Stream {
                     labels: Arc::clone(&labels),
                     uses: 0,
@@ -190,27 +191,27 @@ impl Logs {
                 (self.last_stream, labels)
             }
         };
-        if self.new_streams.insert(number).is_none() {
-            self.streams[&number].uses += 1;
+        if self.new_streams.insert(id).is_none() {
+            self.streams[&id].uses += 1;
             self.new_stream_bytes += labels.bytes() as u64;
         }
-        (number, labels)
+        (id, labels)
     }
 
     /// Returns the next unused stream ID. IDs wrap around.
-    fn free_stream_number(&self) -> u32 {
-        let mut number = self.last_stream.wrapping_add(1);
-        while self.streams.contains_key(&number) {
-            number = number.wrapping_add(1);
+    fn free_stream_id(&self) -> u32 {
+        let mut id = self.last_stream.wrapping_add(1);
+        while self.streams.contains_key(&id) {
+            id = id.wrapping_add(1);
         }
-        number
+        id
     }
 
     /// Turns the new lines into a chunk if they are large or old enough.
-    fn end_chunk(&mut self, now: Time, keep: Retention) {
-        let is_full = self.new_bytes >= CHUNK_BYTES.min(keep.bytes / CHUNKS_MIN)
+    fn seal_chunk(&mut self, now: Time, retention: Retention) {
+        let is_full = self.new_bytes >= CHUNK_BYTES.min(retention.bytes / CHUNKS_MIN)
             || self.new_stream_bytes >= NEW_STREAM_BYTES_MAX;
-        let is_old = now.saturating_sub(self.new_since) >= keep.age / CHUNKS_MIN;
+        let is_old = now.saturating_sub(self.new_since) >= retention.age / CHUNKS_MIN;
         let times = self.new.get_min().zip(self.new.get_max());
         let Some(((first, _), (last, _))) = times.filter(|_| is_full || is_old) else {
             return;
@@ -237,7 +238,7 @@ impl Logs {
             lines: rows.len() as u64,
             bytes: mem::take(&mut self.new_bytes),
             streams: streams.collect(),
-            metadata: names(&rows),
+            metadata: metadata_names(&rows),
             content: ChunkLocation::Memory(rows.into()),
         };
         self.last_chunk += 1;
@@ -278,7 +279,7 @@ impl Logs {
             self.streams[number].uses -= 1;
             if self.streams[number].uses == 0 {
                 let stream = self.streams.remove(number).expect("stream should exist");
-                self.numbers.remove(&stream.labels);
+                self.stream_ids.remove(&stream.labels);
                 self.budget.remove(&stream.labels);
             }
         }
@@ -292,8 +293,8 @@ impl Logs {
             self.last_line,
             self.last_chunk,
             self.budget.total(),
-            self.names.len() as u64,
-            self.seen.count() as u64,
+            self.keys.len() as u64,
+            self.fingerprints.count() as u64,
         ];
         let mix = |digest: u64, number: u64| {
             (digest.rotate_left(7) ^ number).wrapping_mul(0x9E37_79B9_7F4A_7C15)
@@ -303,13 +304,13 @@ impl Logs {
 }
 
 /// Returns the metadata names in `rows`, or `None` if there are too many.
-fn names(rows: &[Row]) -> Option<Arc<[String]>> {
+fn metadata_names(rows: &[Row]) -> Option<Arc<[String]>> {
     let names = rows
         .iter()
         .flat_map(|(_, line)| line.record.metadata.iter());
     let names: BTreeSet<_> = names.map(|(name, _)| name).collect();
-    let is_few = names.len() <= METADATA_NAMES_MAX;
-    is_few.then(|| names.into_iter().map(str::to_owned).collect())
+    let is_within_limit = names.len() <= METADATA_NAMES_MAX;
+    is_within_limit.then(|| names.into_iter().map(str::to_owned).collect())
 }
 
 /// Methods for the storage layer.
@@ -352,7 +353,7 @@ mod tests {
     use super::*;
     use crate::line::TENANT_LABEL;
 
-    const KEEP: Retention = Retention {
+    const RETENTION: Retention = Retention {
         age: Time::MAX,
         bytes: u64::MAX,
     };
@@ -368,7 +369,7 @@ mod tests {
             streams: vec![(labels, vec![Record::default()])],
             ..Batch::default()
         };
-        logs.admit(&mut batch).is_ok() && !logs.push(0, batch, KEEP).is_empty()
+        logs.admit(&mut batch).is_ok() && !logs.push(0, batch, RETENTION).is_empty()
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::line::{Labels, Line, Record, Time};
 use crate::parquet::Times;
 
 /// The maximum number of parts that one query reads concurrently.
-const AT_ONCE_MAX: usize = 4;
+const CONCURRENCY_MAX: usize = 4;
 /// The size limit of a query result, both in memory and as JSON.
 pub const RESULT_BYTES_MAX: usize = 64 << 20;
 
@@ -61,10 +61,10 @@ pub struct StreamSize {
 /// Reads parts concurrently and returns the matching lines.
 fn read_all(
     parts: &[ReadUnit<'_>],
-    wants: &(impl Fn(&Line) -> bool + Sync),
+    predicate: &(impl Fn(&Line) -> bool + Sync),
 ) -> io::Result<Vec<Line>> {
     let read = |part: &ReadUnit<'_>| -> io::Result<Vec<Line>> {
-        Ok(part.read()?.into_iter().filter(wants).collect())
+        Ok(part.read()?.into_iter().filter(predicate).collect())
     };
     if let [part] = parts {
         return read(part);
@@ -107,7 +107,7 @@ impl Logs {
     pub fn stream_sizes(
         &self,
         times: Range<Time>,
-        wants: impl Fn(&Labels) -> bool,
+        predicate: impl Fn(&Labels) -> bool,
         is_canceled: IsCanceled<'_>,
     ) -> Result<Vec<StreamSize>, SelectError> {
         // All parts share a stream's labels, so their address identifies the stream cheaply.
@@ -123,7 +123,7 @@ impl Logs {
             size.lines += lines;
             size.bytes += bytes;
         };
-        for part in self.parts(times, false, |labels| !is_canceled() && wants(labels)) {
+        for part in self.parts(times, false, |labels| !is_canceled() && predicate(labels)) {
             check_canceled(is_canceled)?;
             part.measure(&mut add)?;
         }
@@ -139,18 +139,18 @@ impl Logs {
         &self,
         times: Range<Time>,
         is_backward: bool,
-        wants: impl Fn(&Labels) -> bool,
+        predicate: impl Fn(&Labels) -> bool,
     ) -> Vec<ReadUnit<'_>> {
         let times = times.start.max(self.visible_from)..times.end;
         let streams = self
             .streams
             .iter()
-            .filter(|(_, stream)| wants(&stream.labels));
+            .filter(|(_, stream)| predicate(&stream.labels));
         let wanted = streams.map(|(number, stream)| (*number, Arc::clone(&stream.labels)));
         let wanted: Arc<BTreeMap<_, _>> = Arc::new(wanted.collect());
-        let part = |of: (Time, Time), source| ReadUnit {
-            first: of.0,
-            last: of.1,
+        let part = |bounds: (Time, Time), source| ReadUnit {
+            first: bounds.0,
+            last: bounds.1,
             times: times.clone(),
             wanted: Arc::clone(&wanted),
             source,
@@ -188,17 +188,17 @@ impl Logs {
         times: Range<Time>,
         is_backward: bool,
         limit: usize,
-        wants_stream: impl Fn(&Labels) -> bool,
-        wants: impl Fn(&Line) -> bool + Sync,
+        selects_stream: impl Fn(&Labels) -> bool,
+        predicate: impl Fn(&Line) -> bool + Sync,
         is_canceled: IsCanceled<'_>,
     ) -> Result<Vec<Line>, SelectError> {
         let parts = self.parts(times, is_backward, |labels| {
-            !is_canceled() && wants_stream(labels)
+            !is_canceled() && selects_stream(labels)
         });
-        let wants = |line: &Line| !is_canceled() && wants(line);
+        let predicate = |line: &Line| !is_canceled() && predicate(line);
         let mut found = Vec::<Line>::new();
         let mut rest = &parts[..];
-        let mut at_once = 1;
+        let mut concurrency = 1;
         while let Some(part) = rest.first() {
             let last = found.last().filter(|_| found.len() >= limit);
             let is_complete = last.is_some_and(|last| {
@@ -211,8 +211,8 @@ impl Logs {
             if is_complete || limit == 0 || is_canceled() {
                 break;
             }
-            let (next, later) = rest.split_at(at_once.min(rest.len()));
-            found.extend(read_all(next, &wants)?);
+            let (next, later) = rest.split_at(concurrency.min(rest.len()));
+            found.extend(read_all(next, &predicate)?);
             found.sort_by_key(|line| (line.record.time, line.number));
             if is_backward {
                 found.reverse();
@@ -223,7 +223,7 @@ impl Logs {
             }
             // Most queries need only the newest part. Queries that need more parts are I/O-bound,
             // so the number of concurrent reads is increased gradually.
-            (rest, at_once) = (later, AT_ONCE_MAX.min(2 * at_once));
+            (rest, concurrency) = (later, CONCURRENCY_MAX.min(2 * concurrency));
         }
         check_canceled(is_canceled).map(|()| found)
     }

@@ -61,15 +61,15 @@ pub fn streams(request: ExportRequest, now: Time) -> Result<Streams, HttpError> 
     let budget = &mut Budget::default();
     for logs in request.resource_logs {
         let attributes = logs.resource.unwrap_or_default().attributes;
-        let (labels, of_resource) = split(flatten("", attributes, budget)?);
+        let (labels, resource_metadata) = split(flatten("", attributes, budget)?);
         let mut lines = Vec::new();
         for logs in logs.scope_logs {
-            let of_scope = scope(logs.scope.unwrap_or_default(), budget)?;
+            let scope_metadata = scope(logs.scope.unwrap_or_default(), budget)?;
             for record in logs.log_records {
-                let (time, text, own) = record_parts(record, now, budget)?;
-                let shared = of_resource.iter().chain(&of_scope);
+                let (time, text, record_metadata) = record_parts(record, now, budget)?;
+                let shared = resource_metadata.iter().chain(&scope_metadata);
                 budget.spend(shared.clone().map(pair_bytes).sum())?;
-                let metadata = labels.metadata(shared.cloned().chain(own));
+                let metadata = labels.metadata(shared.cloned().chain(record_metadata));
                 lines.push(Record {
                     time,
                     text,

@@ -200,7 +200,7 @@ impl AnyValue {
         match self.value {
             None => Json::Null,
             Some(Value::Text(text)) => lossy(text).into(),
-            Some(Value::Bool(is)) => is.into(),
+            Some(Value::Bool(boolean)) => boolean.into(),
             Some(Value::Int(number)) => number.into(),
             Some(Value::Double(number)) if !number.is_finite() => number.to_string().into(),
             // Loki formats whole numbers without a decimal point.
@@ -223,32 +223,32 @@ fn number(json: Json) -> Value {
 }
 
 /// Parses a timestamp in nanoseconds, which may be quoted.
-fn time<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
-    Ok(json_text(Json::deserialize(from)?)
+fn time<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    Ok(json_text(Json::deserialize(deserializer)?)
         .parse()
         .unwrap_or(MALFORMED_TIME))
 }
 
-fn bytes<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
-    Ok(json_text(Json::deserialize(from)?).into())
+fn bytes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
+    Ok(json_text(Json::deserialize(deserializer)?).into())
 }
 
 /// Parses a trace or span ID. One that is not hexadecimal is read as Base64, which generic
 /// protobuf libraries produce, or else as raw bytes.
-fn id<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
-    let text = bytes(from)?;
+fn id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
+    let text = bytes(deserializer)?;
     let id = hex::decode(&text).or_else(|_| STANDARD.decode(&text));
     Ok(id.unwrap_or(text))
 }
 
 /// Parses each record separately, so that validation rejects only the malformed ones.
-fn records<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<LogRecord>, D::Error> {
+fn records<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<LogRecord>, D::Error> {
     let malformed = |_| LogRecord {
         time_unix_nano: MALFORMED_TIME,
         ..LogRecord::default()
     };
     let parse = |record: &RawValue| serde_json::from_str(record.get()).unwrap_or_else(malformed);
-    Ok(Vec::<&RawValue>::deserialize(from)?
+    Ok(Vec::<&RawValue>::deserialize(deserializer)?
         .into_iter()
         .map(parse)
         .collect())

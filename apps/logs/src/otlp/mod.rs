@@ -74,16 +74,16 @@ impl Format {
 
     fn decode(self, body: &[u8]) -> Result<ExportRequest, HttpError> {
         match self {
-            Self::Json => serde_json::from_str(&lossy_json(body)).map_err(HttpError::bad),
-            Self::Protobuf => ExportRequest::decode(body).map_err(HttpError::bad),
+            Self::Json => serde_json::from_str(&lossy_json(body)).map_err(HttpError::bad_request),
+            Self::Protobuf => ExportRequest::decode(body).map_err(HttpError::bad_request),
         }
     }
 
-    fn encode(self, answer: ExportResponse) -> Response {
+    fn encode(self, response: ExportResponse) -> Response {
         match self {
-            Self::Json => Json(answer).into_response(),
+            Self::Json => Json(response).into_response(),
             Self::Protobuf => {
-                ([(header::CONTENT_TYPE, PROTOBUF)], answer.encode_to_vec()).into_response()
+                ([(header::CONTENT_TYPE, PROTOBUF)], response.encode_to_vec()).into_response()
             }
         }
     }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{Format, JSON, PROTOBUF, lines};
 use crate::fixtures::Client;
-use crate::line::{Streams, name};
+use crate::line::{Streams, idempotency_key};
 
 async fn export(client: &Client, kind: &str, encoding: &str, body: &[u8]) -> (StatusCode, String) {
     let request = Request::post("/otlp/v1/logs").header("content-type", kind);
@@ -66,8 +66,8 @@ async fn both_formats_are_accepted_plain_or_compressed() {
         (JSON, "identity", protobuf(&body("no")), 400),
         (PROTOBUF, "identity", body("no"), 400),
     ] {
-        let answer = export(&client, kind, encoding, &body).await;
-        assert_eq!(answer.0, status, "{kind} {encoding}: {}", answer.1);
+        let response = export(&client, kind, encoding, &body).await;
+        assert_eq!(response.0, status, "{kind} {encoding}: {}", response.1);
     }
     assert_eq!(
         client.texts().await,
@@ -88,9 +88,9 @@ async fn identical_records_without_timestamps_are_all_stored() {
 async fn response_counts_rejected_lines() {
     let client = Client::new();
     let records = [record(client.service.time(), "new"), record(1, "old")];
-    let (status, answer) = export(&client, JSON, "identity", &request(&[], &records)).await;
-    let partial = &serde_json::from_str::<Value>(&answer).unwrap()["partialSuccess"];
-    assert!(status == 200 && answer.contains("too old"), "{answer}");
+    let (status, response) = export(&client, JSON, "identity", &request(&[], &records)).await;
+    let partial = &serde_json::from_str::<Value>(&response).unwrap()["partialSuccess"];
+    assert!(status == 200 && response.contains("too old"), "{response}");
     assert_eq!(partial["rejectedLogRecords"], 1);
     assert_eq!(client.texts().await, ["new"]);
 }
@@ -156,7 +156,7 @@ fn no_attribute_is_dropped() {
 
 /// Returns a text that Snappy cannot compress.
 fn incompressible(bytes: usize) -> String {
-    let part = |number: usize| hex::encode(name(&number.to_le_bytes()));
+    let part = |number: usize| hex::encode(idempotency_key(&number.to_le_bytes()));
     (0..bytes / 32).map(part).collect()
 }
 
@@ -230,8 +230,11 @@ async fn request_expansion_is_limited() {
         // These lines fit the memory limit but exceed the maximum command size.
         (request(&resource, &vec![record; 100]), "bytes"),
     ] {
-        let answer = export(&client, JSON, "identity", &body).await;
-        assert!(answer.0 == 413 && answer.1.contains(reason), "{answer:?}");
+        let response = export(&client, JSON, "identity", &body).await;
+        assert!(
+            response.0 == 413 && response.1.contains(reason),
+            "{response:?}"
+        );
     }
     assert_eq!(client.texts().await, [""; 0]);
 }
@@ -246,8 +249,8 @@ fn field(number: u32, data: &[u8]) -> Vec<u8> {
 #[tokio::test]
 async fn invalid_utf8_loses_no_line_in_any_format() {
     let latin1 = |mut body: Vec<u8>| {
-        let at = body.windows(4).position(|word| word == b"caf?").unwrap();
-        body[at + 3] = 0xe9;
+        let index = body.windows(4).position(|word| word == b"caf?").unwrap();
+        body[index + 3] = 0xe9;
         body
     };
     for format in 0..4 {

@@ -13,15 +13,15 @@ fn push(logs: &Process, text: &str) {
         .expect("clock should be after 1970");
     let values = [[&now.as_nanos().to_string(), text]];
     let body = json!({"streams": [{"stream": {"app": "shop"}, "values": values}]});
-    let (status, answer) = logs.request("POST /loki/api/v1/push", &body.to_string());
-    assert_eq!(status, 204, "{answer}");
+    let (status, response) = logs.request("POST /loki/api/v1/push", &body.to_string());
+    assert_eq!(status, 204, "{response}");
 }
 
 fn lines(logs: &Process) -> Vec<Value> {
     let query = "GET /loki/api/v1/query_range?query=%7B%7D&direction=forward";
     let (_, text) = logs.request(query, "");
-    let answer: Value = serde_json::from_str(&text).expect(&text);
-    let values = answer["data"]["result"][0]["values"].as_array();
+    let response: Value = serde_json::from_str(&text).expect(&text);
+    let values = response["data"]["result"][0]["values"].as_array();
     Vec::from_iter(values.expect(&text).iter().map(|value| value[1].clone()))
 }
 
