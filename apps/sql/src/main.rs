@@ -24,7 +24,7 @@ use clap::Parser;
 use littleraft_admin::read_tokens;
 use tokio::runtime;
 
-use crate::http::{Api, ApiOptions, connections, handover, policy};
+use crate::http::{Api, ApiOptions, connections, policy, shutdown};
 use crate::point_in_time::export::ExportOptions;
 use crate::service::Service;
 use crate::state::machine::Machine;
@@ -139,7 +139,7 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
         write_idle_timeout: options.write_idle_timeout.into(),
     };
     let api = Api::new(Arc::clone(&service), api_options);
-    let transfer = handover::transfer(Arc::clone(&api));
+    let transfer = shutdown::transfer(Arc::clone(&api));
     process.exit_after_transfer(&service.replica, &service.archiving, transfer);
     api.start_peer_tasks(address.port());
     let pages = web.guard(Arc::clone(&api).pages(), address, has_auth);

@@ -8,8 +8,8 @@ use apps_common::Connector;
 use axum::http::HeaderName;
 use littleraft::membership::ReplicaId;
 
-use crate::http::handover::Handover;
 use crate::http::peers::Peers;
+use crate::http::shutdown::Handover;
 use crate::service::Service;
 use crate::statements::streams::Streams;
 

@@ -6,7 +6,7 @@
 //! the response from the log. Otherwise, it sends the request to the next leader, unless the
 //! request contains SQL and the former leader does not respond. That SQL may have crashed or
 //! stalled the leader, and repeating it would then cost the quorum. A leader that has announced its
-//! shutdown (see [`handover`](super::handover)) need not respond.
+//! shutdown (see [`shutdown`](super::shutdown)) need not respond.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,12 +25,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::failure::Failure;
 use crate::http::api::{Api, READS};
-use crate::http::calls::json;
+use crate::http::hrana::json;
 use crate::http::names::{ENCODED_NAME, NAME, Name};
 use crate::http::peers::PeerError;
 use crate::http::response::NotExecuted;
 use crate::state::receipts::{ReceiptGuard, ReceiptStatus};
-use crate::statements::call::Origin;
+use crate::statements::request::Origin;
 
 /// Marks a forwarded request. The value is `TERM NUMBER`.
 const FORWARDED: HeaderName = HeaderName::from_static("x-little-raft-passed");

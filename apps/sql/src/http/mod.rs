@@ -2,18 +2,17 @@
 //!
 //! A client request passes through these steps: its database is [identified](names), its token is
 //! [checked](access), its body is [buffered](bodies), and it is forwarded to the [leader]. The
-//! leader checks the token again and runs the [statements](calls).
+//! leader checks the token again and runs the [statements](hrana).
 
 mod access;
 mod api;
 mod bodies;
-mod calls;
 pub mod connections;
 mod file;
-pub mod handover;
 mod health;
 #[cfg(test)]
 mod health_tests;
+mod hrana;
 mod leader;
 #[cfg(test)]
 mod leader_tests;
@@ -27,6 +26,7 @@ mod pipes;
 pub mod policy;
 mod repair;
 mod response;
+pub mod shutdown;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -72,7 +72,7 @@ impl Api {
             service,
             options,
             streams,
-            handover: handover::Handover::default(),
+            handover: shutdown::Handover::default(),
             caught_up_term: AtomicU64::default(),
         })
     }
@@ -95,11 +95,11 @@ impl Api {
         };
         let for_database = from_fn_with_state(Arc::clone(&self), for_database);
         let calls = Router::new()
-            .route("/v2/pipeline", post(calls::pipeline))
-            .route("/v3/pipeline", post(calls::pipeline))
-            .route("/v3/cursor", post(calls::cursor))
+            .route("/v2/pipeline", post(hrana::pipeline))
+            .route("/v3/pipeline", post(hrana::pipeline))
+            .route("/v3/cursor", post(hrana::cursor))
             .route_layer(for_database.clone());
-        let v1 = post(calls::pipeline)
+        let v1 = post(hrana::pipeline)
             .route_layer(for_database.clone())
             .route_layer(from_fn_with_state(Arc::clone(&self), forward))
             .route_layer(from_fn(v1::as_pipeline))
@@ -115,7 +115,7 @@ impl Api {
         let of_operator = at_leader(namespaces())
             .route("/metrics", get(metrics::metrics))
             .route("/replica/{cluster}/ready", get(health::for_follower))
-            .route("/replica/{cluster}/stopping/{term}", get(handover::record))
+            .route("/replica/{cluster}/stopping/{term}", get(shutdown::record))
             .route("/replica/{cluster}/databases", get(repair::inventory))
             .route(
                 "/replica/{cluster}/databases/{id}/{index}",

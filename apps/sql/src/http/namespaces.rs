@@ -13,12 +13,12 @@ use tokio::task::spawn_blocking;
 use crate::failure::Failure;
 use crate::files::directory::free_bytes;
 use crate::http::api::Api;
-use crate::http::calls::parse;
+use crate::http::hrana::parse;
 use crate::http::{access, names};
 use crate::service::Service;
 use crate::state::catalog::{NewSettings, Record};
 use crate::state::command::{Action, Command};
-use crate::statements::call::Origin;
+use crate::statements::request::Origin;
 
 /// A shorter token could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;

@@ -15,10 +15,10 @@ use tokio::time::{sleep, timeout};
 use crate::failure::Failure;
 use crate::http::access::requires_token;
 use crate::http::api::Api;
-use crate::http::calls::parse;
+use crate::http::hrana::parse;
 use crate::http::namespaces::dispatch;
 use crate::state::command::Action;
-use crate::statements::call::Origin;
+use crate::statements::request::Origin;
 
 const INTERVAL: Duration = Duration::from_millis(200);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::failure::Failure;
-use crate::http::calls::parse;
+use crate::http::hrana::parse;
 use crate::http::response::status_of;
 
 /// The body of both a version 1 request and a pipeline entry.

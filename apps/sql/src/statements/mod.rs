@@ -5,8 +5,6 @@
 //! [`session`].
 
 mod alter_column;
-pub mod call;
-mod call_queue;
 pub mod change;
 pub mod client;
 mod counters;
@@ -24,6 +22,8 @@ pub mod queues;
 mod quotes_tests;
 mod regexp;
 pub mod replacement;
+pub mod request;
+mod request_queue;
 pub mod sandbox;
 #[cfg(test)]
 mod sandbox_tests;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::failure::Failure;
-use crate::statements::call_queue::CallQueue;
 use crate::statements::pool::READERS;
+use crate::statements::request_queue::CallQueue;
 use crate::statements::statistics::Statistics;
 
 /// The maximum number of threads for new sessions of one database, so that other databases are not

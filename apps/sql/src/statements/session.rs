@@ -9,13 +9,13 @@ use crate::files::database::Database;
 use crate::files::open::OpenFile;
 use crate::files::write_queue::WritePermit;
 use crate::service::Service;
-use crate::statements::call::Origin;
 use crate::statements::change::{self, roll_back, take};
 use crate::statements::client::{Caller, Client, Kind, Prepared, has_snapshot, set_read_only};
 use crate::statements::counters::NO_CHANGES;
 use crate::statements::hrana::{Run, Statements, Stream};
 use crate::statements::keywords::is_deletion;
 use crate::statements::pool::Role;
+use crate::statements::request::Origin;
 use crate::statements::script::Script;
 use crate::statements::{vacuum, value};
 

@@ -12,12 +12,12 @@ use rusqlite::{Connection, Statement};
 
 use crate::failure::Failure;
 use crate::files::database::Database;
-use crate::statements::call::Call;
 use crate::statements::change;
 use crate::statements::client::{HookState, Kind, Prepared};
 use crate::statements::ffi::{has_broken_foreign_keys, set_last_insert_rowid};
 use crate::statements::hrana::{Run, Statements, Stream};
 use crate::statements::keywords::Verb;
+use crate::statements::request::Call;
 
 /// The timeout for a statement while other requests are waiting for the shared transaction to
 /// commit.

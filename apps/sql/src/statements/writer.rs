@@ -19,11 +19,11 @@ use crate::files::pages::{Page, PagesError, Stamp};
 use crate::files::write_queue::WritePermit;
 use crate::service::Service;
 use crate::state::receipts::Receipt;
-use crate::statements::call::Call;
-use crate::statements::call_queue::{Outcome, QueuedCall};
 use crate::statements::change::{self, roll_back, take};
 use crate::statements::client::Client;
 use crate::statements::pool::Role;
+use crate::statements::request::Call;
+use crate::statements::request_queue::{Outcome, QueuedCall};
 use crate::statements::shared::{Exit, SharedResponse, SharedTransaction};
 
 /// The time after which no more requests are added to a shared transaction.

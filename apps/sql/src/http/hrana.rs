@@ -15,8 +15,8 @@ use tokio::time::{sleep, timeout};
 use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::http::api::Api;
-use crate::statements::call::{Call, ExecutionPath, Origin, Requests};
 use crate::statements::hrana::Statements;
+use crate::statements::request::{Call, ExecutionPath, Origin, Requests};
 use crate::statements::session::{Freshness, Session};
 use crate::statements::writer;
 

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::failure::Failure;
-use crate::statements::call::Call;
+use crate::statements::request::Call;
 
 /// The requests that are waiting for a database's writer.
 #[derive(Default)]
