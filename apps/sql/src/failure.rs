@@ -157,9 +157,9 @@ impl From<PagesError> for Failure {
             PagesError::File(error) => Self::new("SQLITE_IOERR", error.to_string()),
             PagesError::Outdated => Self::outdated(),
             PagesError::Closed => Self::no_leader(error),
-            PagesError::Corrupt(finding) => {
+            PagesError::Corrupt(reason) => {
                 let text = format!(
-                    "database is corrupt on this replica ({finding}) and is being fetched from \
+                    "database is corrupt on this replica ({reason}) and is being fetched from \
                      another replica; the request was not executed and can be retried"
                 );
                 Self::new("DATABASE_CORRUPT", text)

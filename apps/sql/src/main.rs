@@ -142,9 +142,9 @@ async fn listen(options: &ServeOptions) -> Result<(), Box<dyn Error>> {
     let transfer = shutdown::transfer(Arc::clone(&api));
     process.exit_after_transfer(&service.replica, &service.archiving, transfer);
     api.start_peer_tasks(address.port());
-    let pages = web.guard(Arc::clone(&api).pages(), address, has_auth);
+    let router = web.guard(Arc::clone(&api).router(), address, has_auth);
     tokio::select! {
-        served = connections::serve(port, tls, pages) => served,
+        served = connections::serve(port, tls, router) => served,
         error = policy::missing_token(api) => Err(error.into()),
     }
 }

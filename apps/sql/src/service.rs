@@ -84,7 +84,7 @@ impl Service {
         let (sender, leadership) = watch::channel(None);
         tokio::spawn(follow_leadership(StatusChanges::new(&replica), sender));
         let (readers, waiting) = mpsc::unbounded_channel();
-        tokio::spawn(pass_barriers(replica.clone(), waiting));
+        tokio::spawn(serve_barriers(replica.clone(), waiting));
         Ok(Arc::new(Self {
             replica,
             archiving,
@@ -131,10 +131,10 @@ impl Service {
     /// # Errors
     /// Returns an error if the cluster is unavailable.
     pub async fn barrier(&self) -> Result<(), Failure> {
-        let (reader, passed) = oneshot::channel();
+        let (reader, result) = oneshot::channel();
         self.readers.send(reader).map_err(Failure::no_leader)?;
-        let passed = passed.await.map_err(Failure::no_leader)?;
-        passed.map_err(Failure::no_leader)
+        let result = result.await.map_err(Failure::no_leader)?;
+        result.map_err(Failure::no_leader)
     }
 
     /// A blocking version of [`barrier`](Self::barrier).
@@ -152,13 +152,15 @@ impl Service {
     /// Returns an error if the wait times out, or a reader keeps an oversized WAL from being
     /// truncated.
     pub fn acquire_write_permit(&self, file: &OpenFile) -> Result<WritePermit, Failure> {
-        let turn = self.runtime.block_on(Arc::clone(&file.turns).wait())?;
+        let permit = self
+            .runtime
+            .block_on(Arc::clone(&file.write_queue).wait())?;
         if !file.make_room_in_wal()? {
             let reason = "the write-ahead log is full and cannot be truncated until a long-running \
                  read ends";
             return Err(Failure::busy(reason));
         }
-        Ok(turn)
+        Ok(permit)
     }
 
     /// Replicates the changes of a transaction. If `term` is set, only the leader of that term may
@@ -256,14 +258,14 @@ impl Service {
     }
 }
 
-async fn pass_barriers(replica: Replica<Machine>, mut waiting: mpsc::UnboundedReceiver<Reader>) {
+async fn serve_barriers(replica: Replica<Machine>, mut waiting: mpsc::UnboundedReceiver<Reader>) {
     let mut readers = Vec::new();
     while waiting.recv_many(&mut readers, usize::MAX).await > 0 {
-        let passed = replica.read(|_| ()).await;
+        let result = replica.read(|_| ()).await;
         // A reader may have been canceled.
         readers
             .drain(..)
-            .for_each(|reader| drop(reader.send(passed.clone())));
+            .for_each(|reader| drop(reader.send(result.clone())));
     }
 }
 

@@ -16,7 +16,7 @@ use crate::files::view::View;
 
 /// A copy is considered ready when no more than this number of changed pages remain. Copying these
 /// pages takes a few milliseconds.
-const FEW: usize = 256;
+const REMAINING_PAGES_MAX: usize = 256;
 /// The maximum number of catch-up rounds for a database that changes quickly.
 const ROUNDS_MAX: usize = 10;
 
@@ -38,9 +38,9 @@ impl RunningCopy {
             file: NewFile::create(directory)?,
             source,
         };
-        copy.file.copy_from(&copy.source.plain)?;
+        copy.file.copy_from(&copy.source.main_file)?;
         for _ in 0..ROUNDS_MAX {
-            if copy.changed.lock().len() <= FEW {
+            if copy.changed.lock().len() <= REMAINING_PAGES_MAX {
                 break;
             }
             copy.catch_up()?;

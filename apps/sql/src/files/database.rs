@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use crate::files::copy::RunningCopy;
 use crate::files::gate::Gate;
 use crate::files::new_file::NewFile;
-use crate::files::open::{OpenFile, open_plain};
+use crate::files::open::{OpenFile, open_main_file};
 use crate::files::pages::{Page, PagesError, Stamp};
 use crate::files::stored::{FileName, StoredFile};
 use crate::files::view::View;
@@ -65,7 +65,7 @@ pub struct Database {
     /// The name.
     pub name: String,
     /// The queues and statistics of its clients.
-    pub traffic: ClientQueues,
+    pub queues: ClientQueues,
     /// Held during a fork on the leader, so that only one fork of this database runs at a time.
     forking: Mutex<()>,
     /// The pages that changed during the current repair, or `None` if no repair is running. This
@@ -78,25 +78,25 @@ pub struct Database {
     copy: Mutex<Option<RunningCopy>>,
     reservations: Mutex<Vec<Weak<PinnedView>>>,
     was_used: AtomicBool,
-    common: Arc<Env>,
+    env: Arc<Env>,
 }
 
 impl Database {
     /// Creates the handle without accessing any file.
-    pub fn new(name: FileName, common: Arc<Env>) -> Self {
+    pub fn new(name: FileName, env: Arc<Env>) -> Self {
         Self {
             id: name.id,
             name: name.database.clone(),
-            traffic: ClientQueues::default(),
+            queues: ClientQueues::default(),
             forking: Mutex::default(),
             missed: Mutex::default(),
             open: Mutex::default(),
-            stored: Mutex::new(common.stored_file(name)),
+            stored: Mutex::new(env.stored_file(name)),
             expected: Mutex::new(Stamp::of_empty_database()),
             copy: Mutex::default(),
             reservations: Mutex::default(),
             was_used: AtomicBool::default(),
-            common,
+            env,
         }
     }
 
@@ -120,7 +120,7 @@ impl Database {
 
     /// Sets the expected state without changing the file. This method is called at startup, after a
     /// snapshot is restored, and for a fork.
-    pub fn expect(&self, stamp: Stamp) {
+    pub fn set_expected(&self, stamp: Stamp) {
         let mut missed = self.missed.lock();
         *missed = None;
         *self.expected.lock() = stamp;
@@ -147,21 +147,25 @@ impl Database {
     /// # Errors
     /// Returns an error if the database is corrupt, or an I/O operation fails.
     pub fn open(self: &Arc<Self>) -> Result<Arc<OpenFile>, PagesError> {
-        let _permit = self.common.gate.enter()?;
+        let _permit = self.env.gate.enter()?;
         let mut open = self.open.lock();
         let stored = self.stored();
         let expected = self.expected();
         if let Some(corruption) = stored.corruption() {
             return Err(PagesError::corrupt(corruption));
         }
-        let is_reached = stored.index.load(Ordering::SeqCst) >= expected.index;
+        let is_up_to_date = stored.index.load(Ordering::SeqCst) >= expected.index;
         if let Some(file) = open.as_ref() {
-            return stored.watch(is_reached.then(|| Arc::clone(file)).ok_or_else(is_behind));
+            return stored.detect_corruption(
+                is_up_to_date
+                    .then(|| Arc::clone(file))
+                    .ok_or_else(missing_changes_error),
+            );
         }
-        let file = Arc::new(stored.watch(self.open_file(&stored, expected))?);
+        let file = Arc::new(stored.detect_corruption(self.open_file(&stored, expected))?);
         *open = Some(Arc::clone(&file));
         drop(open);
-        self.common.has_opened(self);
+        self.env.register_open(self);
         Ok(file)
     }
 
@@ -173,7 +177,7 @@ impl Database {
         self.was_used.store(true, Ordering::Relaxed);
         let file = self.open()?;
         if !file.is_activated.swap(true, Ordering::Relaxed) {
-            self.common.activations.fetch_add(1, Ordering::Relaxed);
+            self.env.activations.fetch_add(1, Ordering::Relaxed);
         }
         Ok(file)
     }
@@ -181,17 +185,18 @@ impl Database {
     fn open_file(&self, stored: &Arc<StoredFile>, expected: Stamp) -> Result<OpenFile, PagesError> {
         // The file is created on first use. It needs no sync, because if a power loss destroys it
         // before the catalog records a change, it is created again here and the log is replayed.
-        if expected.index == 0 && open_plain(&stored.path).is_err_and(|error| error.is_corruption())
+        if expected.index == 0
+            && open_main_file(&stored.path).is_err_and(|error| error.is_corruption())
         {
             stored.remove();
-            NewFile::create(&self.common.directory)?.finish_unsynced(&stored.path)?;
+            NewFile::create(&self.env.directory)?.finish_unsynced(&stored.path)?;
         }
         let file = OpenFile::open(Arc::clone(stored))?;
         let found = file.stamp();
         if found == expected || found.index > expected.index {
             Ok(file)
         } else {
-            Err(is_behind())
+            Err(missing_changes_error())
         }
     }
 
@@ -221,7 +226,7 @@ impl Database {
         let open = self.open.lock();
         if let Some(file) = open.clone() {
             drop(open);
-            return action(&file.plain.lock());
+            return action(&file.main_file.lock());
         }
         match std::fs::File::open(&self.stored().path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
@@ -234,7 +239,7 @@ impl Database {
     /// # Errors
     /// Returns an error if the state machine was dropped.
     pub fn check_current(&self) -> Result<(), PagesError> {
-        self.common.gate.check()
+        self.env.gate.check()
     }
 
     /// Aborts all readers, and closes the file once its last user has released it.
@@ -268,7 +273,7 @@ impl Database {
     {
         let mut missed = self.missed.lock();
         let opened = self.open_to_apply();
-        match opened.and_then(|file| file.stored.watch(file.change(&pages, stamp))) {
+        match opened.and_then(|file| file.stored.detect_corruption(file.change(&pages, stamp))) {
             Err(PagesError::Corrupt(_)) => record_missed(&mut missed, pages())?,
             changed => changed?,
         }
@@ -297,14 +302,14 @@ impl Database {
     /// Returns an error if the result is not the expected state, or an I/O operation fails. The old
     /// file is then kept.
     pub fn install(&self, new: NewFile) -> Result<(), PagesError> {
-        let _permit = self.common.gate.enter()?;
+        let _permit = self.env.gate.enter()?;
         let mut missed = self.missed.lock();
         if self.index().is_some_and(|index| index >= new.stamp.index) {
             return Ok(());
         }
         let mut name = self.stored().name.clone();
         name.generation += 1;
-        let stored = self.common.stored_file(name);
+        let stored = self.env.stored_file(name);
         let filled = self.fill(&stored, new, missed.take());
         filled.inspect_err(|_| stored.mark_obsolete())?;
         let mut open = self.open.lock();
@@ -327,7 +332,7 @@ impl Database {
         if index >= expected.index {
             return Ok(());
         }
-        let missed = missed.ok_or_else(is_behind)?;
+        let missed = missed.ok_or_else(missing_changes_error)?;
         OpenFile::open(Arc::clone(stored))?.change(|| missed.values().cloned().map(Ok), expected)
     }
 
@@ -338,7 +343,7 @@ impl Database {
     /// Returns an error if the database is corrupt, or an I/O operation fails.
     pub fn with_copy<T>(self: &Arc<Self>, fork: impl FnOnce() -> T) -> Result<T, PagesError> {
         let _forking = self.forking.lock();
-        let copy = RunningCopy::new(self.open_verified()?, &self.common.directory)?;
+        let copy = RunningCopy::new(self.open_verified()?, &self.env.directory)?;
         *self.copy.lock() = Some(copy);
         let forked = fork();
         *self.copy.lock() = None;
@@ -390,17 +395,21 @@ impl Database {
                     return Err(error);
                 }
                 let text = format!("the fork could not be copied locally: {error}");
-                drop(target.stored().watch::<()>(Err(PagesError::Corrupt(text))));
+                drop(
+                    target
+                        .stored()
+                        .detect_corruption::<()>(Err(PagesError::Corrupt(text))),
+                );
             }
         }
-        target.expect(stamp);
+        target.set_expected(stamp);
         Ok(())
     }
 
     fn copy_at(self: &Arc<Self>, stamp: Stamp) -> Result<NewFile, PagesError> {
         let file = self.open()?;
         let prepared = self.copy.lock().take();
-        let copy = prepared.map_or_else(|| RunningCopy::new(file, &self.common.directory), Ok);
+        let copy = prepared.map_or_else(|| RunningCopy::new(file, &self.env.directory), Ok);
         let new = copy?.finish()?;
         (new.stamp == stamp)
             .then_some(new)
@@ -408,7 +417,7 @@ impl Database {
     }
 }
 
-fn is_behind() -> PagesError {
+fn missing_changes_error() -> PagesError {
     PagesError::corrupt("the file is missing committed changes")
 }
 
@@ -416,20 +425,20 @@ fn record_missed(
     missed: &mut Option<Missed>,
     pages: impl Iterator<Item = Result<Page, PagesError>>,
 ) -> Result<(), PagesError> {
-    let Some(mut kept) = missed.take() else {
+    let Some(mut buffered) = missed.take() else {
         return Ok(());
     };
     for page in pages {
         let page = page?;
-        kept.insert(page.number, page);
-        if kept.len() > MISSED_MAX {
+        buffered.insert(page.number, page);
+        if buffered.len() > MISSED_MAX {
             return Ok(());
         }
     }
-    if let Some(count) = kept.get(&1).and_then(Page::count) {
-        kept.split_off(&count.saturating_add(1));
+    if let Some(count) = buffered.get(&1).and_then(Page::count) {
+        buffered.split_off(&count.saturating_add(1));
     }
-    *missed = Some(kept);
+    *missed = Some(buffered);
     Ok(())
 }
 
@@ -456,7 +465,7 @@ impl Env {
 
     /// Registers an open database. Excess databases are normally closed by the background thread,
     /// because closing requires fsyncs. This method closes them only if that thread cannot keep up.
-    pub fn has_opened(&self, database: &Arc<Database>) {
+    pub fn register_open(&self, database: &Arc<Database>) {
         self.open.lock().push_back(Arc::downgrade(database));
         self.close_excess(self.open_max + self.open_max / 4);
     }

@@ -21,7 +21,7 @@ use crate::files::stored::FileName;
 const OPEN_MAX: u64 = 512;
 /// The number of file descriptors to budget per database: twelve for the files of a busy database,
 /// and twelve for client connections.
-const FILES_EACH: u64 = 24;
+const FILES_PER_DATABASE: u64 = 24;
 /// The interval between scans for databases to close.
 const CLOSING_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval between scans for files to verify.
@@ -29,7 +29,7 @@ const VERIFYING_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which large WALs are truncated.
 const SHRINKING_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which each file is verified again, after its verification at startup.
-const VERIFIED_FOR: Duration = Duration::from_secs(24 * 60 * 60);
+const REVERIFY_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 /// The ratio of the verifier's idle time to its working time.
 const PAUSE_FACTOR: u32 = 9;
 
@@ -37,7 +37,7 @@ const PAUSE_FACTOR: u32 = 9;
 /// that have been deleted or are not in the catalog yet.
 pub struct Databases {
     all: Mutex<BTreeMap<u64, Arc<Database>>>,
-    common: Arc<Env>,
+    env: Arc<Env>,
 }
 
 impl Databases {
@@ -47,26 +47,26 @@ impl Databases {
     /// Returns an error if an I/O operation fails.
     pub fn find(directory: &Path) -> io::Result<Self> {
         let files_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let common = Arc::new(Env {
+        let env = Arc::new(Env {
             directory: directory.to_owned(),
             gate: Arc::default(),
             activations: AtomicU64::default(),
             on_corruption: Arc::default(),
             open: Mutex::default(),
-            open_max: OPEN_MAX.min(files_max / FILES_EACH) as usize,
+            open_max: OPEN_MAX.min(files_max / FILES_PER_DATABASE) as usize,
         });
         let paths = files_with_prefix(&directory.join(DATABASES), "")?;
         let mut names = Vec::from_iter(paths.iter().filter_map(|path| FileName::of(path)));
         names.sort();
         let mut all = BTreeMap::new();
         for name in names {
-            let database = Arc::new(Database::new(name, Arc::clone(&common)));
+            let database = Arc::new(Database::new(name, Arc::clone(&env)));
             if let Some(older) = all.insert(database.id, database) {
                 older.stored().mark_obsolete();
             }
         }
         let all = Mutex::new(all);
-        Ok(Self { all, common })
+        Ok(Self { all, env })
     }
 
     /// Starts the threads that close, shrink and verify files. They exit when `self` is dropped.
@@ -75,7 +75,7 @@ impl Databases {
     /// Returns an error if a thread cannot be started.
     pub fn start_maintenance(self: &Arc<Self>) -> io::Result<()> {
         self.repeat("sql-close", CLOSING_INTERVAL, |databases| {
-            databases.common.close_excess(databases.common.open_max);
+            databases.env.close_excess(databases.env.open_max);
         })?;
         self.repeat("sql-shrink", SHRINKING_INTERVAL, Self::shrink_wals)?;
         self.repeat("sql-verify", VERIFYING_INTERVAL, Self::verify_due)
@@ -94,17 +94,17 @@ impl Databases {
 
     /// Returns the gate that guards the files.
     pub fn gate(&self) -> Arc<Gate> {
-        Arc::clone(&self.common.gate)
+        Arc::clone(&self.env.gate)
     }
 
     /// Closes all files permanently, and waits for the requests that are still using a file to
     /// finish.
     pub fn close(&self) {
-        self.common.gate.close();
-        while self.common.gate.is_in_use() {
+        self.env.gate.close();
+        while self.env.gate.is_in_use() {
             // Also close the databases in the `open` list, because a deleted database may still be
             // open and is tracked only in that list.
-            let open = std::mem::take(&mut *self.common.open.lock());
+            let open = std::mem::take(&mut *self.env.open.lock());
             for database in open.iter().filter_map(Weak::upgrade).chain(self.all()) {
                 database.close();
             }
@@ -114,7 +114,7 @@ impl Databases {
 
     /// Releases unused WAL space. Closed databases have no WAL.
     pub fn shrink_wals(&self) {
-        let open = self.common.open.lock().clone();
+        let open = self.env.open.lock().clone();
         for database in open.iter().filter_map(Weak::upgrade) {
             database.shrink_wal();
         }
@@ -140,12 +140,12 @@ impl Databases {
 
     /// Returns [`Env::activations`].
     pub fn activations(&self) -> u64 {
-        self.common.activations.load(Ordering::Relaxed)
+        self.env.activations.load(Ordering::Relaxed)
     }
 
     /// Returns the replica's directory.
     pub fn directory(&self) -> &Path {
-        &self.common.directory
+        &self.env.directory
     }
 
     /// Returns the database with this ID, if any.
@@ -161,7 +161,7 @@ impl Databases {
                 generation: 0,
                 database: name.to_owned(),
             };
-            Arc::new(Database::new(name, Arc::clone(&self.common)))
+            Arc::new(Database::new(name, Arc::clone(&self.env)))
         };
         Arc::clone(self.all.lock().entry(id).or_insert_with(new))
     }
@@ -183,7 +183,7 @@ impl Databases {
     /// Waits until corruption is found. Returns immediately if corruption has been found since the
     /// previous call.
     pub async fn corruption_found(&self) {
-        self.common.on_corruption.notified().await;
+        self.env.on_corruption.notified().await;
     }
 }
 
@@ -191,7 +191,7 @@ fn is_due(database: &Database) -> bool {
     let (expected, Some(index)) = (database.expected().index, database.index()) else {
         return false;
     };
-    let is_old = |at: Option<Instant>| at.is_none_or(|at| at.elapsed() > VERIFIED_FOR);
+    let is_old = |time: Option<Instant>| time.is_none_or(|time| time.elapsed() > REVERIFY_INTERVAL);
     expected > 0 && (index < expected || is_old(*database.stored().verified_at.lock()))
 }
 
@@ -199,8 +199,8 @@ fn is_due(database: &Database) -> bool {
 /// the file is marked as corrupt.
 fn verify(database: &Arc<Database>) -> Result<(), PagesError> {
     let verified = database.open().and_then(|file| {
-        let at = file.verify()?;
-        *file.stored.verified_at.lock() = Some(at);
+        let time = file.verify()?;
+        *file.stored.verified_at.lock() = Some(time);
         Ok(())
     });
     match verified {

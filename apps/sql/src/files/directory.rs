@@ -40,15 +40,15 @@ pub fn prepare(directory: &Path) -> io::Result<()> {
     sync_dir(directory)
 }
 
-/// Returns the files in `folder` whose names have the given prefix.
+/// Returns the files in `dir` whose names have the given prefix.
 ///
 /// # Errors
 /// Returns an error if the directory cannot be read.
-pub fn files_with_prefix(folder: &Path, beginning: &str) -> io::Result<Vec<PathBuf>> {
+pub fn files_with_prefix(dir: &Path, prefix: &str) -> io::Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
-    for file in fs::read_dir(folder)? {
+    for file in fs::read_dir(dir)? {
         let file = file?;
-        if file.file_name().to_string_lossy().starts_with(beginning) {
+        if file.file_name().to_string_lossy().starts_with(prefix) {
             paths.push(file.path());
         }
     }
@@ -89,8 +89,8 @@ pub fn write_atomically(directory: &Path, name: &str, bytes: &[u8]) -> io::Resul
 ///
 /// # Errors
 /// Returns an error if an I/O operation fails.
-pub fn sync_dir(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
+pub fn sync_dir(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
 }
 
 /// Returns the free disk space in bytes.

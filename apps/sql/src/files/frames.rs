@@ -11,12 +11,12 @@ use crate::files::directory::aux_path;
 
 /// The number of 32-bit page numbers in each block of the WAL index. The rest of the block holds
 /// SQLite's hash table.
-const NUMBERS: u64 = 4_096;
+const BLOCK_SLOTS: u64 = 4_096;
 const BLOCK_BYTES: u64 = 32 << 10;
 /// The number of slots that the header occupies in the first block.
-const HEADER_NUMBERS: u64 = 34;
+const HEADER_SLOTS: u64 = 34;
 /// The offset of the header field that counts committed frames.
-const COMMITTED: u64 = 16;
+const COMMITTED_OFFSET: u64 = 16;
 
 /// A database's WAL index. The file must stay open, because closing any descriptor for a file
 /// releases all POSIX locks that SQLite holds on that file.
@@ -59,19 +59,19 @@ impl Frames {
     /// Returns an error if the index cannot be read.
     pub fn committed(&self) -> io::Result<u32> {
         let mut committed = [0; 4];
-        self.index.read_exact_at(&mut committed, COMMITTED)?;
+        self.index.read_exact_at(&mut committed, COMMITTED_OFFSET)?;
         Ok(number(&committed))
     }
 
     fn after(&self, frames: u32) -> io::Result<Vec<u32>> {
-        let first = HEADER_NUMBERS + u64::from(frames);
-        let mut block = first / NUMBERS;
-        let mut skipped = first % NUMBERS;
+        let first = HEADER_SLOTS + u64::from(frames);
+        let mut block = first / BLOCK_SLOTS;
+        let mut skipped = first % BLOCK_SLOTS;
         let mut pages = Vec::new();
         loop {
-            let mut bytes = vec![0; (NUMBERS - skipped) as usize * 4];
-            let place = block * BLOCK_BYTES + skipped * 4;
-            match self.index.read_exact_at(&mut bytes, place) {
+            let mut bytes = vec![0; (BLOCK_SLOTS - skipped) as usize * 4];
+            let offset = block * BLOCK_BYTES + skipped * 4;
+            match self.index.read_exact_at(&mut bytes, offset) {
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(pages),
                 read => read?,
             }

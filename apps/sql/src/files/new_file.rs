@@ -13,12 +13,12 @@ use crate::files::pages::{PAGE_BYTES, Page, STAMP, Stamp, numbers};
 
 /// The number of bytes written between syncs. The file is synced incrementally because one large
 /// sync would delay the syncs of the Raft log.
-const STEP_BYTES: u64 = 4 << 20;
+const SYNC_INTERVAL_BYTES: u64 = 4 << 20;
 
 /// A database file under construction, which is removed on drop.
 pub struct NewFile {
     file: NamedTempFile,
-    unflushed_bytes: u64,
+    unsynced_bytes: u64,
     /// The stamp of the finished file.
     pub stamp: Stamp,
     /// The page count of the finished file.
@@ -33,7 +33,7 @@ impl NewFile {
     pub fn create(directory: &Path) -> io::Result<Self> {
         let mut new = Self {
             file: create_temp_file(directory)?,
-            unflushed_bytes: 0,
+            unsynced_bytes: 0,
             stamp: Stamp::of_empty_database(),
             count: 1,
         };
@@ -73,7 +73,7 @@ impl NewFile {
     pub fn write(&mut self, page: &Page) -> io::Result<()> {
         let offset = u64::from(page.number - 1) * PAGE_BYTES as u64;
         self.file.as_file().write_all_at(&page.content, offset)?;
-        self.has_written(PAGE_BYTES as u64)
+        self.record_write(PAGE_BYTES as u64)
     }
 
     /// Copies the contents of another file. On file systems such as XFS and Btrfs, the two files
@@ -83,20 +83,23 @@ impl NewFile {
     /// Returns an error if an I/O operation fails.
     pub fn copy_from(&mut self, source: &Mutex<File>) -> io::Result<()> {
         let length = source.lock().metadata()?.len();
-        for offset in (0..length).step_by(STEP_BYTES as usize) {
+        for offset in (0..length).step_by(SYNC_INTERVAL_BYTES as usize) {
             let mut source = source.lock();
             source.seek(SeekFrom::Start(offset))?;
-            let copied = io::copy(&mut (&*source).take(STEP_BYTES), self.file.as_file_mut())?;
+            let copied = io::copy(
+                &mut (&*source).take(SYNC_INTERVAL_BYTES),
+                self.file.as_file_mut(),
+            )?;
             drop(source);
-            self.has_written(copied)?;
+            self.record_write(copied)?;
         }
         Ok(())
     }
 
-    fn has_written(&mut self, bytes: u64) -> io::Result<()> {
-        self.unflushed_bytes += bytes;
-        if self.unflushed_bytes >= STEP_BYTES {
-            self.unflushed_bytes = 0;
+    fn record_write(&mut self, bytes: u64) -> io::Result<()> {
+        self.unsynced_bytes += bytes;
+        if self.unsynced_bytes >= SYNC_INTERVAL_BYTES {
+            self.unsynced_bytes = 0;
             self.file.as_file().sync_data()?;
         }
         Ok(())

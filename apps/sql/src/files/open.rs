@@ -40,21 +40,21 @@ pub struct Change {
     pub pages: Vec<Page>,
 }
 
-/// An open database. The fields must be dropped in this order, because closing the `plain` file
+/// An open database. The fields must be dropped in this order, because closing the `main_file` file
 /// descriptor releases SQLite's POSIX locks on the database file.
 pub struct OpenFile {
     /// The idle client connections.
     pub pool: Pool,
     /// The queue of writers.
-    pub turns: Arc<WriteQueue>,
-    own: Mutex<LockedState>,
+    pub write_queue: Arc<WriteQueue>,
+    state: Mutex<LockedState>,
     /// The open views. The state machine acquires this lock before it saves the original pages for
     /// these views, and holds the lock until the change has been committed to the file.
     pub(super) views: Mutex<Vec<Weak<Mutex<Preimages>>>>,
     /// The WAL index, which lists the pages that a transaction has written.
     pub frames: Frames,
     /// The main database file, without its WAL.
-    pub plain: Mutex<File>,
+    pub main_file: Mutex<File>,
     schema_version: AtomicU64,
     /// Whether the state machine has used the file since it was opened.
     pub(super) is_activated: AtomicBool,
@@ -86,21 +86,21 @@ impl OpenFile {
     /// Returns an error if the file is missing, cannot be read, or has a corrupt header.
     pub fn open(stored: Arc<StoredFile>) -> Result<Self, PagesError> {
         let permit = stored.gate.enter()?;
-        let plain = open_plain(&stored.path)?;
+        let main_file = open_main_file(&stored.path)?;
         let connection = connect(&stored.path)?;
         let stamp = Stamp::read(&connection)?;
         stored.index.store(stamp.index, Ordering::SeqCst);
         Ok(Self {
             pool: Pool::default(),
-            turns: Arc::default(),
+            write_queue: Arc::default(),
             frames: Frames::open(&stored.path)?,
-            own: Mutex::new(LockedState {
+            state: Mutex::new(LockedState {
                 connection,
                 stamp,
                 watchers: Vec::new(),
             }),
             views: Mutex::default(),
-            plain: Mutex::new(plain),
+            main_file: Mutex::new(main_file),
             schema_version: AtomicU64::default(),
             is_activated: AtomicBool::default(),
             stored,
@@ -110,7 +110,7 @@ impl OpenFile {
 
     /// Returns the stamp in the file.
     pub fn stamp(&self) -> Stamp {
-        self.own.lock().stamp
+        self.state.lock().stamp
     }
 
     /// Returns a counter that changes whenever the schema does.
@@ -126,7 +126,7 @@ impl OpenFile {
     /// Returns an error if the size of the WAL cannot be read.
     pub fn make_room_in_wal(&self) -> io::Result<bool> {
         if self.frames.committed()? >= wal::WRITER_CHECKPOINT_FRAMES {
-            wal::checkpoint(&self.own.lock().connection);
+            wal::checkpoint(&self.state.lock().connection);
         }
         let path = &self.stored.path;
         let count = self.stored.hashes.lock().len() as u32;
@@ -144,23 +144,24 @@ impl OpenFile {
     /// Returns an error if the database has changed since `base`, an old page is corrupt, or a
     /// SQLite operation fails.
     pub fn compare(&self, base: u64, written: Vec<Page>) -> Result<Option<Change>, PagesError> {
-        let own = self.own.lock();
-        if own.stamp.index != base {
+        let state = self.state.lock();
+        if state.stamp.index != base {
             return Err(PagesError::Outdated);
         }
-        self.stored.watch(self.compare_in(&own, written))
+        self.stored
+            .detect_corruption(self.compare_locked(&state, written))
     }
 
-    fn compare_in(
+    fn compare_locked(
         &self,
-        own: &LockedState,
+        state: &LockedState,
         written: Vec<Page>,
     ) -> Result<Option<Change>, PagesError> {
-        let reading = own.connection.unchecked_transaction()?;
+        let transaction = state.connection.unchecked_transaction()?;
         let hashes = self.stored.hashes.lock();
         let mut pages = Vec::new();
         for page in written {
-            let old = Page::read(&reading, page.number)?;
+            let old = Page::read(&transaction, page.number)?;
             if old.as_ref().map(Page::hash) != hashes.get(page.number as usize - 1).copied() {
                 return Err(PagesError::corrupt("a page does not match its hash"));
             }
@@ -168,9 +169,9 @@ impl OpenFile {
                 pages.push(page);
             }
         }
-        let checksum = checksum_with(&reading, pages.iter().cloned().map(Ok))?;
+        let checksum = checksum_with(&transaction, pages.iter().cloned().map(Ok))?;
         Ok((!pages.is_empty()).then_some(Change {
-            base: own.stamp.index,
+            base: state.stamp.index,
             checksum,
             pages,
         }))
@@ -186,40 +187,40 @@ impl OpenFile {
     where
         I: Iterator<Item = Result<Page, PagesError>>,
     {
-        let mut own = self.own.lock();
+        let mut state = self.state.lock();
         // A file may be ahead of the log after a restart, or if the file was fetched from another
         // replica.
-        if stamp.index < own.stamp.index || stamp == own.stamp {
+        if stamp.index < state.stamp.index || stamp == state.stamp {
             return Ok(());
         }
-        self.turns.take_over(&own.connection)?;
-        let changed = self.change_in(&mut own, pages, stamp);
+        self.write_queue.begin_preempting(&state.connection)?;
+        let changed = self.change_locked(&mut state, pages, stamp);
         // After some errors, SQLite has already rolled back.
-        if !own.connection.is_autocommit() {
-            own.connection.execute_batch("ROLLBACK")?;
+        if !state.connection.is_autocommit() {
+            state.connection.execute_batch("ROLLBACK")?;
         }
         changed
     }
 
-    fn change_in<I>(
+    fn change_locked<I>(
         &self,
-        own: &mut LockedState,
+        state: &mut LockedState,
         pages: impl Fn() -> I,
         stamp: Stamp,
     ) -> Result<(), PagesError>
     where
         I: Iterator<Item = Result<Page, PagesError>>,
     {
-        let old_count = count(&own.connection)?;
+        let old_count = count(&state.connection)?;
         let mut count = old_count;
         let mut new = Vec::new();
-        let noted = pages().inspect(|page| {
+        let inspected = pages().inspect(|page| {
             if let Ok(page) = page {
                 count = page.count().unwrap_or(count);
                 new.push((page.number, page.hash()));
             }
         });
-        if checksum_with(&own.connection, noted)? != stamp.checksum {
+        if checksum_with(&state.connection, inspected)? != stamp.checksum {
             return Err(PagesError::corrupt(
                 "checksum mismatch when applying a change",
             ));
@@ -229,61 +230,61 @@ impl OpenFile {
             let removed = numbers(count.saturating_add(1)..=old_count);
             let overwritten = new.iter().map(|(number, _)| *number);
             view.lock()
-                .save(&own.connection, overwritten.chain(removed));
+                .save(&state.connection, overwritten.chain(removed));
         }
-        let (before, after) = write(&own.connection, pages(), stamp)?;
+        let (before, after) = write(&state.connection, pages(), stamp)?;
         // Increment the schema version before and after the commit, so that both the next writer
         // and a reader that ran between the two increments see a new version.
         let step = u64::from(before != after);
         self.schema_version.fetch_add(step, Ordering::SeqCst);
-        own.connection.execute_batch("COMMIT")?;
+        state.connection.execute_batch("COMMIT")?;
         self.schema_version.fetch_add(step, Ordering::SeqCst);
         drop(views);
-        self.remember(own, stamp, count, &new);
+        self.record_change(state, stamp, count, &new);
         wal::enforce_limit(&self.stored.path, count, |age| self.pool.abort_readers(age));
         if before.encoding != after.encoding {
             // The new connection performs a read before the old connection closes, so SQLite does
             // not delete the WAL.
-            own.connection = connect(&self.stored.path)?;
+            state.connection = connect(&self.stored.path)?;
         }
         if count < old_count {
             // The main file shrinks only at a checkpoint.
-            wal::checkpoint(&own.connection);
+            wal::checkpoint(&state.connection);
         }
         // Drop the page cache, because SQLite does not detect that the cached pages are outdated.
-        Ok(own.connection.release_memory()?)
+        Ok(state.connection.release_memory()?)
     }
 
-    fn remember(&self, own: &mut LockedState, stamp: Stamp, count: u32, new: &[(u32, u64)]) {
-        own.stamp = stamp;
+    fn record_change(&self, state: &mut LockedState, stamp: Stamp, count: u32, new: &[(u32, u64)]) {
+        state.stamp = stamp;
         self.stored.index.store(stamp.index, Ordering::SeqCst);
         let mut hashes = self.stored.hashes.lock();
         hashes.resize(count as usize, 0);
         for &(number, hash) in new {
             hashes[number as usize - 1] = hash;
         }
-        own.watchers.retain(|watcher| watcher.strong_count() > 0);
-        for watcher in own.watchers.iter().filter_map(Weak::upgrade) {
+        state.watchers.retain(|watcher| watcher.strong_count() > 0);
+        for watcher in state.watchers.iter().filter_map(Weak::upgrade) {
             watcher.lock().extend(new.iter().map(|(number, _)| *number));
         }
     }
 
-    /// Returns the set of pages in which [`plain`](Self::plain) may differ from the current state
+    /// Returns the set of pages in which [`main_file`](Self::main_file) may differ from the current state
     /// of the database. Later changes add their pages to this set.
     ///
     /// # Errors
     /// Returns an error if the WAL index cannot be read.
     pub fn watch_changes(&self) -> Result<Arc<ChangedPages>, PagesError> {
-        let mut own = self.own.lock();
+        let mut state = self.state.lock();
         let changed = Arc::new(Mutex::new(BTreeSet::from_iter(self.frames.all()?)));
-        own.watchers.push(Arc::downgrade(&changed));
+        state.watchers.push(Arc::downgrade(&changed));
         Ok(changed)
     }
 }
 
 /// Opens the main database file and checks its header. The check is needed because SQLite treats
 /// files with certain invalid headers as read-only, which would look like a disk fault.
-pub(super) fn open_plain(path: &Path) -> Result<File, PagesError> {
+pub(super) fn open_main_file(path: &Path) -> Result<File, PagesError> {
     let mut first = [0; HEADER_BYTES];
     let opened = File::open(path).and_then(|mut file| file.read_exact(&mut first).map(|()| file));
     let file = opened.map_err(|error| match error.kind() {

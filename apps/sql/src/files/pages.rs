@@ -62,8 +62,8 @@ pub enum PagesError {
 
 impl PagesError {
     /// Creates a corruption error.
-    pub fn corrupt(finding: &str) -> Self {
-        Self::Corrupt(finding.to_owned())
+    pub fn corrupt(reason: &str) -> Self {
+        Self::Corrupt(reason.to_owned())
     }
 
     /// Returns whether this error indicates corruption. A full disk or a failed system call does
@@ -104,8 +104,8 @@ impl Page {
     pub fn new(number: u32, mut content: Vec<u8>) -> Self {
         if number == 1 {
             // These ranges hold SQLite's change counters, its version and the stamp.
-            for own in [24..28, 72..100] {
-                content[own].fill(0);
+            for range in [24..28, 72..100] {
+                content[range].fill(0);
             }
         }
         Self {
@@ -179,7 +179,13 @@ impl Stamp {
         let Some(page) = read(connection, 1)? else {
             return Ok(Self::default());
         };
-        let number = |at: usize| u64::from_le_bytes(page[at..at + 8].try_into().expect("eight"));
+        let number = |offset: usize| {
+            u64::from_le_bytes(
+                page[offset..offset + 8]
+                    .try_into()
+                    .expect("slice should have eight bytes"),
+            )
+        };
         Ok(Self {
             index: number(STAMP.start),
             checksum: number(STAMP.start + 8),

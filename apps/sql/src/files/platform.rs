@@ -60,17 +60,17 @@ mod tests {
 
     use super::*;
     use crate::state::catalog::DEFAULT;
-    use crate::state::tests::Replica;
+    use crate::state::tests::TestReplica;
 
     fn is_locked(inode: u64) -> bool {
         let descriptors = fs::read_dir("/proc/self/fdinfo").expect("/proc should be mounted");
-        let mut infos = descriptors.filter_map(|it| fs::read_to_string(it.ok()?.path()).ok());
+        let mut infos = descriptors.filter_map(|entry| fs::read_to_string(entry.ok()?.path()).ok());
         infos.any(|info| info.contains(&format!(":{inode} ")))
     }
 
     #[test]
     fn syncing_each_file_keeps_the_locks_of_sqlite() {
-        let mut replica = Replica::new();
+        let mut replica = TestReplica::new();
         assert!(replica.apply(&replica.write_to(DEFAULT, "CREATE TABLE t (a)")));
         let _open = replica.file(DEFAULT);
         let file = fs::metadata(replica.path(DEFAULT)).expect("database should exist");

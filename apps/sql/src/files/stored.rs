@@ -100,16 +100,16 @@ impl StoredFile {
     ///
     /// # Errors
     /// Returns the error in `result`. Corruption errors are converted to [`PagesError::Corrupt`].
-    pub fn watch<T>(&self, result: Result<T, PagesError>) -> Result<T, PagesError> {
-        let finding = match result {
+    pub fn detect_corruption<T>(&self, result: Result<T, PagesError>) -> Result<T, PagesError> {
+        let reason = match result {
             Err(error) if error.is_corruption() => error.to_string(),
             other => return other,
         };
-        if self.corruption.set(finding.clone()).is_ok() {
-            apps_common::log!("database {} is corrupt: {finding}", self.name.database);
+        if self.corruption.set(reason.clone()).is_ok() {
+            apps_common::log!("database {} is corrupt: {reason}", self.name.database);
             self.on_corruption.notify_one();
         }
-        Err(PagesError::Corrupt(finding))
+        Err(PagesError::Corrupt(reason))
     }
 
     /// Marks the file for removal once it is no longer in use.

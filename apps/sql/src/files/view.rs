@@ -33,7 +33,8 @@ impl View {
         let opened = pages::open(&file.stored.path).and_then(|connection| {
             Ok((Stamp::read(&connection)?, count(&connection)?, connection))
         });
-        let (stamp, count, connection) = file.stored.watch(opened.map_err(Into::into))?;
+        let (stamp, count, connection) =
+            file.stored.detect_corruption(opened.map_err(Into::into))?;
         let directory = file.stored.path.with_file_name("");
         let preimages = Arc::new(Mutex::new(Preimages::new(directory, count)));
         views.retain(|view| view.strong_count() > 0);
@@ -55,8 +56,8 @@ impl View {
             let page = self.page(number)?;
             checksum = checksum.wrapping_add(page.hash());
             if number == self.count && checksum != self.stamp.checksum {
-                let wrong = PagesError::corrupt("checksum mismatch");
-                return self.file.stored.watch(Err(wrong));
+                let error = PagesError::corrupt("checksum mismatch");
+                return self.file.stored.detect_corruption(Err(error));
             }
             Ok(page)
         })
@@ -76,7 +77,7 @@ impl View {
         let page = original.map_or(current, |page| Ok(Some(page)));
         let page =
             page.and_then(|found| found.ok_or_else(|| PagesError::corrupt("a page is missing")));
-        self.file.stored.watch(page)
+        self.file.stored.detect_corruption(page)
     }
 
     /// Writes the database for [`NewFile::receive`](crate::files::new_file::NewFile::receive) on

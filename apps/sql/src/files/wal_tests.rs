@@ -8,9 +8,9 @@ use littleraft_test_support::until;
 use crate::files::directory::aux_path;
 use crate::files::new_file::NewFile;
 use crate::files::view::View;
-use crate::fixtures::{TestDatabase, code, pipeline, send_request};
+use crate::fixtures::{TestDatabase, code, pipeline_body, query};
 use crate::state::catalog::DEFAULT;
-use crate::state::tests::{Replica, small};
+use crate::state::tests::{TestReplica, unstaged};
 use crate::statements::hrana::Statements;
 
 const REWRITE: &str = "REPLACE INTO t (rowid, x) VALUES (1, randomblob(3000000))";
@@ -41,10 +41,7 @@ fn readers_that_pin_an_oversized_wal_are_aborted() {
     let mut unused = database.session();
     assert_eq!(code(&mut unused, "BEGIN"), None);
     assert_eq!(code(&mut idle, "BEGIN"), None);
-    assert_eq!(
-        send_request(&mut idle, "SELECT count(*) FROM t"),
-        Ok(vec![0])
-    );
+    assert_eq!(query(&mut idle, "SELECT count(*) FROM t"), Ok(vec![0]));
 
     let mut running = database.session();
     let (started, has_started) = mpsc::channel();
@@ -70,13 +67,13 @@ fn readers_that_pin_an_oversized_wal_are_aborted() {
         assert_eq!(code(&mut idle, sql), Some("SQLITE_BUSY"));
     }
     for session in [&mut idle, &mut unused] {
-        assert_eq!(send_request(session, "SELECT count(*) FROM t"), Ok(vec![1]));
+        assert_eq!(query(session, "SELECT count(*) FROM t"), Ok(vec![1]));
     }
 }
 
 #[test]
 fn view_keeps_its_state_without_pinning_the_wal() {
-    let mut replica = Replica::new();
+    let mut replica = TestReplica::new();
     replica.write_and_apply("CREATE TABLE t (x)");
     replica.write_and_apply(REWRITE);
     let file = replica.file(DEFAULT);
@@ -109,9 +106,9 @@ fn view_survives_replacement_by_a_smaller_database() {
     assert!(actual == expected);
 }
 
-impl Replica {
+impl TestReplica {
     fn write_and_apply(&mut self, sql: &str) {
-        let action = small(self.write(sql));
+        let action = unstaged(self.write(sql));
         assert!(self.apply(&action));
     }
 }
@@ -128,10 +125,7 @@ fn wal_shrinks_once_its_readers_are_gone() {
     }
     // Readers are not disturbed below the limit.
     database.service.state().databases.shrink_wals();
-    assert_eq!(
-        send_request(&mut reader, "SELECT count(*) FROM t"),
-        Ok(vec![0])
-    );
+    assert_eq!(query(&mut reader, "SELECT count(*) FROM t"), Ok(vec![0]));
     assert!(wal_bytes(&database) > 8 << 20);
     drop(reader);
     // The background thread may be checkpointing concurrently.
@@ -172,11 +166,11 @@ fn writes_are_rejected_while_an_uninterruptible_reader_pins_an_overfull_wal() {
     wal.set_len(65 << 20).unwrap();
 
     assert_eq!(code(&mut database.session(), insert), Some("SQLITE_BUSY"));
-    let call = || database.send("POST", "/v2/pipeline", pipeline(&[insert]));
-    assert_eq!(call().0, 503);
+    let send = || database.send("POST", "/v2/pipeline", pipeline_body(&[insert]));
+    assert_eq!(send().0, 503);
     assert_eq!(database.rows(), [1]);
     reader.execute_batch("ROLLBACK").unwrap();
-    assert_eq!(call().0, 200);
+    assert_eq!(send().0, 200);
     assert_eq!(database.rows(), [1, 1]);
     assert!(wal_bytes(&database) < 1 << 20);
 }

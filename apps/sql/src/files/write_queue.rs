@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The queue of waiting writers, and the current write transaction.
 pub struct WriteQueue {
-    line: Arc<Semaphore>,
+    semaphore: Arc<Semaphore>,
     writer: Mutex<Option<Writer>>,
 }
 
@@ -28,14 +28,14 @@ struct Writer {
 
 /// The exclusive right to write, which is released on drop.
 pub struct WritePermit {
-    turns: Arc<WriteQueue>,
+    write_queue: Arc<WriteQueue>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Default for WriteQueue {
     fn default() -> Self {
         Self {
-            line: Arc::new(Semaphore::new(1)),
+            semaphore: Arc::new(Semaphore::new(1)),
             writer: Mutex::default(),
         }
     }
@@ -47,10 +47,10 @@ impl WriteQueue {
     /// # Errors
     /// Returns an error if the wait times out.
     pub async fn wait(self: Arc<Self>) -> Result<WritePermit, Failure> {
-        let permit = timeout(TIMEOUT, Arc::clone(&self.line).acquire_owned()).await;
+        let permit = timeout(TIMEOUT, Arc::clone(&self.semaphore).acquire_owned()).await;
         let permit = permit.map_err(|_| Failure::busy("timed out waiting for other writers"))?;
         Ok(WritePermit {
-            turns: self,
+            write_queue: self,
             _permit: permit.expect("semaphore should never be closed"),
         })
     }
@@ -60,7 +60,7 @@ impl WriteQueue {
     ///
     /// # Errors
     /// Returns an error if a SQLite operation fails.
-    pub fn take_over(&self, connection: &Connection) -> rusqlite::Result<()> {
+    pub fn begin_preempting(&self, connection: &Connection) -> rusqlite::Result<()> {
         loop {
             // Release the lock before waiting for the writer, because the writer needs this lock in
             // order to finish.
@@ -74,7 +74,7 @@ impl WriteQueue {
                 Err(error) if error.sqlite_error_code() == Some(ErrorCode::DatabaseBusy) => {
                     thread::sleep(Duration::from_millis(1));
                 }
-                started_at => return started_at,
+                result => return result,
             }
         }
     }
@@ -83,7 +83,7 @@ impl WriteQueue {
 impl WritePermit {
     /// Registers the connection that is writing.
     pub fn begin_writing(&self, connection: &Arc<Mutex<Connection>>, interrupt: InterruptHandle) {
-        *self.turns.writer.lock() = Some(Writer {
+        *self.write_queue.writer.lock() = Some(Writer {
             connection: Arc::clone(connection),
             interrupt,
         });
@@ -92,7 +92,7 @@ impl WritePermit {
     /// Unregisters the writer. Returns `true` if the writer's changes may be proposed, and `false`
     /// if the state machine has preempted the writer and is waiting to lock its connection.
     pub fn end_writing(&self) -> bool {
-        self.turns.writer.lock().take().is_some()
+        self.write_queue.writer.lock().take().is_some()
     }
 }
 

@@ -23,12 +23,15 @@ pub fn hash(token: &str) -> [u8; 32] {
 
 /// Returns whether the request carries the operator's token.
 pub fn has_operator_token(api: &Api, headers: &HeaderMap) -> bool {
-    given(headers).is_some_and(|token| is_operator_token(api, token))
+    token_hash(headers).is_some_and(|token| is_operator_token(api, token))
 }
 
-/// Returns whether `given` is the hash of an operator token.
-pub fn is_operator_token(api: &Api, given: [u8; 32]) -> bool {
-    api.options.tokens.iter().any(|token| hash(token) == given)
+/// Returns whether `token_hash` is the hash of an operator token.
+pub fn is_operator_token(api: &Api, token_hash: [u8; 32]) -> bool {
+    api.options
+        .tokens
+        .iter()
+        .any(|token| hash(token) == token_hash)
 }
 
 /// Returns whether the cluster requires operator tokens, as far as this replica has applied that.
@@ -39,12 +42,12 @@ pub fn requires_token(api: &Api) -> Option<bool> {
 }
 
 /// Returns whether requests need no token, unless their database has one.
-fn is_open(api: &Api) -> bool {
+fn allows_anonymous(api: &Api) -> bool {
     api.options.tokens.is_empty() && requires_token(api) != Some(true)
 }
 
 /// Waits until a replica without a token knows whether it may serve anonymous clients.
-async fn learn_policy(api: &Api) -> Result<(), Failure> {
+async fn wait_for_policy(api: &Api) -> Result<(), Failure> {
     if api.options.tokens.is_empty() && requires_token(api).is_none() {
         api.service.barrier().await?;
     }
@@ -59,9 +62,9 @@ pub async fn for_operator(
 ) -> Result<Response, Failure> {
     // Metrics must remain available without a quorum.
     if request.uri().path() != "/metrics" {
-        learn_policy(&api).await?;
+        wait_for_policy(&api).await?;
     }
-    if !is_open(&api) && !has_operator_token(&api, request.headers()) {
+    if !allows_anonymous(&api) && !has_operator_token(&api, request.headers()) {
         let text = "this request requires the token from `--token-file`, sent as `Authorization: \
              Bearer TOKEN`";
         return Err(Failure::new("AUTH_REJECTED", text));
@@ -76,15 +79,15 @@ pub async fn for_database(
     mut request: Request,
     next: Next,
 ) -> Result<Response, Failure> {
-    learn_policy(&api).await?;
-    let given = given(request.headers());
-    let database = match open(&api, &name, given) {
+    wait_for_policy(&api).await?;
+    let token = token_hash(request.headers());
+    let database = match open(&api, &name, token) {
         Ok(database) => database,
         Err(_) => {
             // Catch up and check again, because this replica may not yet have applied the entry
             // that created the database or set its token.
             api.service.barrier().await?;
-            open(&api, &name, given)?
+            open(&api, &name, token)?
         }
     };
     request.extensions_mut().insert(database);
@@ -92,20 +95,22 @@ pub async fn for_database(
 }
 
 /// Checks the token first, so that unauthenticated clients cannot probe for database names.
-fn open(api: &Api, name: &str, given: Option<[u8; 32]>) -> Result<Arc<Database>, Failure> {
+fn open(api: &Api, name: &str, token_hash: Option<[u8; 32]>) -> Result<Arc<Database>, Failure> {
     let found = api.service.find(name);
     let settings = found.as_ref().map(|(_, record)| record.settings);
-    let own = settings.map_or([None; 2], |it| [it.token, it.previous_token]);
-    let is_valid = |token| own.contains(&Some(token)) || is_operator_token(api, token);
-    let is_public = own == [None; 2] && is_open(api);
-    if !is_public && !given.is_some_and(is_valid) {
+    let database_tokens = settings.map_or([None; 2], |settings| {
+        [settings.token, settings.previous_token]
+    });
+    let is_valid = |token| database_tokens.contains(&Some(token)) || is_operator_token(api, token);
+    let is_public = database_tokens == [None; 2] && allows_anonymous(api);
+    if !is_public && !token_hash.is_some_and(is_valid) {
         let text = "missing or invalid token for this database; pass it as `authToken`";
         return Err(Failure::new("AUTH_REJECTED", text));
     }
     Ok(found.ok_or_else(|| Failure::missing(name))?.0)
 }
 
-fn given(headers: &HeaderMap) -> Option<[u8; 32]> {
+fn token_hash(headers: &HeaderMap) -> Option<[u8; 32]> {
     let header = headers.get(AUTHORIZATION)?.to_str().ok()?;
     header.strip_prefix("Bearer ").map(hash)
 }

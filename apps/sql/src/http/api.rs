@@ -9,7 +9,7 @@ use axum::http::HeaderName;
 use littleraft::membership::ReplicaId;
 
 use crate::http::peers::Peers;
-use crate::http::shutdown::Handover;
+use crate::http::shutdown::ShutdownState;
 use crate::service::Service;
 use crate::statements::streams::Streams;
 
@@ -36,7 +36,7 @@ pub struct Api {
     pub(super) options: ApiOptions,
     pub(super) peers: Peers,
     pub(super) streams: Arc<Streams>,
-    pub(super) handover: Handover,
+    pub(super) shutdown: ShutdownState,
     /// The last term in which this replica, as the leader, had applied all entries of earlier
     /// terms.
     pub(super) caught_up_term: AtomicU64,

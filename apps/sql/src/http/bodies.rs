@@ -17,12 +17,12 @@ use crate::failure::Failure;
 use crate::http::response::reject;
 
 /// The maximum size of a body in bytes.
-pub const BODY_MAX: usize = 64 << 20;
+pub const BODY_BYTES_MAX: usize = 64 << 20;
 /// The maximum total size of all bodies in bytes.
-const BUDGET: usize = 4 * BODY_MAX;
+const BUDGET_BYTES: usize = 4 * BODY_BYTES_MAX;
 /// The number of bytes per body that do not count against the memory budget, so that large requests
 /// cannot starve small requests.
-const FREE: usize = 64 << 10;
+const FREE_BYTES: usize = 64 << 10;
 /// The timeout for receiving a body.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -32,7 +32,7 @@ pub struct MemoryBudget(Arc<Semaphore>);
 
 impl Default for MemoryBudget {
     fn default() -> Self {
-        Self(Arc::new(Semaphore::new(BUDGET)))
+        Self(Arc::new(Semaphore::new(BUDGET_BYTES)))
     }
 }
 
@@ -55,27 +55,28 @@ impl MemoryBudget {
         &self,
         body: Body,
     ) -> Result<(Vec<u8>, SemaphorePermit<'_>), (StatusCode, Failure)> {
-        let mut whole = Vec::new();
+        let mut buffer = Vec::new();
         let mut permit = self.take(0)?;
         let mut body = body.into_data_stream();
         while let Some(bytes) = body.next().await {
-            let cut_off = |_| {
+            let truncated = |_| {
                 (
                     StatusCode::BAD_REQUEST,
                     Failure::invalid("request body is truncated"),
                 )
             };
-            let bytes = bytes.map_err(cut_off)?;
-            let length = whole.len() + bytes.len();
-            if length > BODY_MAX {
-                let failure =
-                    Failure::invalid(format!("request body too large (limit: {BODY_MAX} bytes)"));
+            let bytes = bytes.map_err(truncated)?;
+            let length = buffer.len() + bytes.len();
+            if length > BODY_BYTES_MAX {
+                let failure = Failure::invalid(format!(
+                    "request body too large (limit: {BODY_BYTES_MAX} bytes)"
+                ));
                 return Err((StatusCode::PAYLOAD_TOO_LARGE, failure));
             }
-            permit.merge(self.take(length.saturating_sub(FREE) - permit.num_permits())?);
-            whole.extend_from_slice(&bytes);
+            permit.merge(self.take(length.saturating_sub(FREE_BYTES) - permit.num_permits())?);
+            buffer.extend_from_slice(&bytes);
         }
-        Ok((whole, permit))
+        Ok((buffer, permit))
     }
 
     fn take(&self, bytes: usize) -> Result<SemaphorePermit<'_>, (StatusCode, Failure)> {

@@ -45,7 +45,7 @@ pub async fn save(
     headers: HeaderMap,
 ) -> Result<impl IntoResponse, Failure> {
     let is_operator = has_operator_token(&api, &headers);
-    let permit = database.traffic.start_backup(is_operator)?;
+    let permit = database.queues.start_backup(is_operator)?;
     let view = spawn_blocking(move || database.open().and_then(View::open)).await??;
     // If the database turns out to be corrupt during the download, the response is truncated.
     // `Content-Length` lets clients detect the truncation.
@@ -67,7 +67,7 @@ pub async fn load(
     Extension(database): Extension<Arc<Database>>,
     body: Body,
 ) -> Result<StatusCode, Failure> {
-    let permit = Arc::clone(&database.traffic.upload).try_acquire_owned();
+    let permit = Arc::clone(&database.queues.upload).try_acquire_owned();
     let permit = permit.map_err(|_| Failure::busy("another upload is in progress"))?;
     let state = api.service.state();
     let directory = state.databases.directory();
@@ -75,9 +75,9 @@ pub async fn load(
     let limit = api.service.record(&database)?.settings.max_bytes;
     receive(body, &file, |length| check_room(length, limit, directory)).await?;
     // If the client disconnects, this future is dropped. The blocking thread detects the disconnect
-    // through a weak reference to `call`.
-    let call = Arc::new(());
-    let caller = Arc::downgrade(&call);
+    // through a weak reference to `connected`.
+    let connected = Arc::new(());
+    let caller = Arc::downgrade(&connected);
     let replaced = spawn_blocking(move || {
         let _permit = permit;
         upload::replace(&api.service, &database, file, caller)

@@ -35,7 +35,7 @@ pub async fn reject_during_repair(
     }
     api.service.metrics.count_error("other", "503");
     let reason = NotReady::of_wait(&replica.status());
-    let reason = reason.map_or_else(|| "repair in progress".into(), |it| it.to_string());
+    let reason = reason.map_or_else(|| "repair in progress".into(), |reason| reason.to_string());
     Failure::no_leader(reason).into_response()
 }
 

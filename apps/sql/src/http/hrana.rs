@@ -16,16 +16,17 @@ use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::http::api::Api;
 use crate::statements::hrana::Statements;
-use crate::statements::request::{Call, ExecutionPath, Origin, Requests};
+use crate::statements::request::{ClientRequest, ExecutionPath, Origin, RequestBody};
 use crate::statements::session::{Freshness, Session};
 use crate::statements::writer;
 
 /// The time after which a running read releases its reader permit, so that slow reads do not block
 /// other reads.
-const QUICK: Duration = Duration::from_millis(10);
-/// The timeout and polling interval for a request that waits for a repair. Small databases are
-/// repaired within the timeout.
-const REPAIR: (Duration, Duration) = (Duration::from_secs(2), Duration::from_millis(20));
+const SLOW_READ_THRESHOLD: Duration = Duration::from_millis(10);
+/// The timeout for a request that waits for a repair. Small databases are repaired within it.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval at which such a request is retried.
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Executes a pipeline. A request without an [`Origin`] is a stale read.
 pub async fn pipeline(
@@ -34,14 +35,8 @@ pub async fn pipeline(
     origin: Option<Extension<Origin>>,
     body: Bytes,
 ) -> Result<Response, Failure> {
-    let requests = Requests::Pipeline(parse(&body)?);
-    answer(
-        &api,
-        &database,
-        origin.map(|extension| extension.0),
-        requests,
-    )
-    .await
+    let body = RequestBody::Pipeline(parse(&body)?);
+    execute(&api, &database, origin.map(|extension| extension.0), body).await
 }
 
 /// Executes a batch and returns its results as JSON lines.
@@ -51,14 +46,8 @@ pub async fn cursor(
     origin: Option<Extension<Origin>>,
     body: Bytes,
 ) -> Result<Response, Failure> {
-    let requests = Requests::Cursor(parse(&body)?);
-    answer(
-        &api,
-        &database,
-        origin.map(|extension| extension.0),
-        requests,
-    )
-    .await
+    let body = RequestBody::Cursor(parse(&body)?);
+    execute(&api, &database, origin.map(|extension| extension.0), body).await
 }
 
 /// Parses a JSON request body.
@@ -108,27 +97,27 @@ pub fn json(body: Bytes) -> Response {
     ([(CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-async fn answer(
+async fn execute(
     api: &Arc<Api>,
     database: &Arc<Database>,
     origin: Option<Origin>,
-    requests: Requests,
+    body: RequestBody,
 ) -> Result<Response, Failure> {
     // If the client disconnects, this future is dropped. A thread that is still executing the
     // request detects the disconnect through a weak reference to `waiting`.
     let waiting = Arc::new(());
-    let call = Arc::new(Call {
-        requests,
+    let request = Arc::new(ClientRequest {
+        body,
         caller: Arc::downgrade(&waiting),
         origin: origin.unwrap_or_default(),
     });
     let started_at = Instant::now();
     loop {
-        match attempt(api, database, &call, origin.is_none()).await {
+        match attempt(api, database, &request, origin.is_none()).await {
             Err(failure)
-                if failure.code == "DATABASE_CORRUPT" && started_at.elapsed() < REPAIR.0 =>
+                if failure.code == "DATABASE_CORRUPT" && started_at.elapsed() < REPAIR_TIMEOUT =>
             {
-                sleep(REPAIR.1).await;
+                sleep(REPAIR_POLL_INTERVAL).await;
             }
             outcome => return outcome.map(json),
         }
@@ -138,21 +127,21 @@ async fn answer(
 async fn attempt(
     api: &Arc<Api>,
     database: &Arc<Database>,
-    call: &Arc<Call>,
+    request: &Arc<ClientRequest>,
     is_stale: bool,
 ) -> Result<Bytes, Failure> {
-    let execution_path = call.requests.execution_path();
+    let execution_path = request.body.execution_path();
     // If the disk is full, the request runs in a session instead, which executes deletions and
     // rejects all other writes.
     if execution_path == ExecutionPath::Writer
         && !is_stale
         && api.service.disk.admit().is_ok()
-        && let Some(answer) = writer::write(&api.service, database, Arc::clone(call)).await?
+        && let Some(response) = writer::write(&api.service, database, Arc::clone(request)).await?
     {
-        return Ok(answer);
+        return Ok(response);
     }
     // A request that continues a stream uses that stream's consistency setting.
-    if !is_stale && call.requests.baton().is_none() {
+    if !is_stale && request.body.baton().is_none() {
         api.service.barrier().await?;
     }
     let freshness = if is_stale {
@@ -161,24 +150,24 @@ async fn attempt(
         Freshness::CaughtUp
     };
     let reader = match execution_path {
-        ExecutionPath::Reader => database.traffic.readers.acquire().await.ok(),
+        ExecutionPath::Reader => database.queues.readers.acquire().await.ok(),
         _ => None,
     };
     // A request that continues a stream must not queue behind requests that are waiting for that
     // stream's transaction to end.
-    let thread = match call.requests.baton() {
-        None => Some(database.traffic.wait_for_thread().await),
+    let thread = match request.body.baton() {
+        None => Some(database.queues.wait_for_thread().await),
         Some(_) => None,
     };
     let api = Arc::clone(api);
     let database = Arc::clone(database);
-    let call = Arc::clone(call);
+    let request = Arc::clone(request);
     let mut running = spawn_blocking(move || {
         let _thread = thread;
-        in_session(&api, database, &call, freshness)
+        in_session(&api, database, &request, freshness)
     });
-    if let Ok(ended) = timeout(QUICK, &mut running).await {
-        return ended?;
+    if let Ok(result) = timeout(SLOW_READ_THRESHOLD, &mut running).await {
+        return result?;
     }
     drop(reader);
     running.await?
@@ -187,15 +176,15 @@ async fn attempt(
 fn in_session(
     api: &Api,
     database: Arc<Database>,
-    call: &Call,
+    request: &ClientRequest,
     freshness: Freshness,
 ) -> Result<Bytes, Failure> {
-    let mut session = match call.requests.baton() {
+    let mut session = match request.body.baton() {
         Some(baton) => api.streams.take(baton, database.id),
         None => Session::new(Arc::clone(&api.service), database, freshness),
     }?;
-    session.begin_call(call.caller.clone(), call.origin)?;
-    let results = call.requests.dispatch(&mut session);
+    session.begin_request(request.caller.clone(), request.origin)?;
+    let results = request.body.dispatch(&mut session);
     let session = (!session.stream().is_closed).then_some(session);
     Ok(results.into_bytes(session.and_then(|open| api.streams.put(open))))
 }

@@ -60,22 +60,22 @@ pub async fn forward(State(api): State<Arc<Api>>, request: Request, next: Next) 
     let (parts, body) = request.into_parts();
     let body = to_bytes(body, usize::MAX).await;
     let body = body.expect("`bodies::collect` should have buffered the body");
-    let prepare_forward = parts.headers.get(FORWARDED).map(origin);
-    let call = Pending {
+    let forwarded = parts.headers.get(FORWARDED).map(origin);
+    let pending = Pending {
         api,
         parts,
         body,
         next,
     };
-    match prepare_forward {
-        None => call.find_leader().await,
+    match forwarded {
+        None => pending.find_leader().await,
         Some(origin) => {
             let misdirected = (
                 StatusCode::MISDIRECTED_REQUEST,
                 "this replica is not the leader",
             );
-            let answer = call.handle_locally(origin.unwrap_or_default()).await;
-            answer.unwrap_or_else(|| misdirected.into_response())
+            let response = pending.handle_locally(origin.unwrap_or_default()).await;
+            response.unwrap_or_else(|| misdirected.into_response())
         }
     }
 }
@@ -112,8 +112,8 @@ pub async fn forward_upload(
     next: Next,
 ) -> Result<Response, Failure> {
     let leadership = *api.service.leadership.borrow();
-    let is_passed = request.headers().contains_key(FORWARDED);
-    let Some((term, leader)) = leadership.filter(|(_, id)| *id != api.id && !is_passed) else {
+    let is_forwarded = request.headers().contains_key(FORWARDED);
+    let Some((term, leader)) = leadership.filter(|(_, id)| *id != api.id && !is_forwarded) else {
         return Ok(next.run(request).await);
     };
     let sent = tokio::select! {
@@ -121,31 +121,31 @@ pub async fn forward_upload(
         isolated = until_isolated(&api.service.replica) => return Err(Failure::unknown(isolated)),
     };
     match sent {
-        Ok(answer) => Ok(answer.map(Body::new)),
-        Err(PeerError::Refused) => Err(Failure::no_leader("the leader is unreachable")),
+        Ok(response) => Ok(response.map(Body::new)),
+        Err(PeerError::Unreachable) => Err(Failure::no_leader("the leader is unreachable")),
         Err(PeerError::Lost(reason)) => Err(Failure::unknown(reason)),
     }
 }
 
 /// Prepares a request for forwarding to the leader.
-fn prepare_forward(mut request: Request, term: u64, number: u128) -> Request {
+fn prepare_forward(mut request: Request, term: u64, request_id: u128) -> Request {
     let Name(name) = request
         .extensions_mut()
         .remove()
         .expect("request should have a database name");
     let header = |text: String| HeaderValue::try_from(text).expect("header value should be ASCII");
     let headers = request.headers_mut();
-    headers.insert(FORWARDED, header(format!("{term} {number}")));
+    headers.insert(FORWARDED, header(format!("{term} {request_id}")));
     headers.insert(NAME, header(name));
     headers.remove(ENCODED_NAME);
     request
 }
 
 fn origin(header: &HeaderValue) -> Option<Origin> {
-    let (term, number) = header.to_str().ok()?.split_once(' ')?;
+    let (term, request_id) = header.to_str().ok()?.split_once(' ')?;
     let term = term.parse().ok();
-    let number = number.parse().ok();
-    Some(Origin { term, number })
+    let request_id = request_id.parse().ok();
+    Some(Origin { term, request_id })
 }
 
 impl Pending {
@@ -154,8 +154,8 @@ impl Pending {
         // long-running request is still retried if the leader fails just before completing it.
         let mut first_failure = None;
         while first_failure.is_none_or(|at: Instant| at.elapsed() < TIMEOUT) {
-            if let Some(answer) = self.attempt().await {
-                return answer;
+            if let Some(response) = self.attempt().await {
+                return response;
             }
             first_failure.get_or_insert_with(Instant::now);
             sleep(BACKOFF).await;
@@ -169,8 +169,8 @@ impl Pending {
             return self.forward_to(leader, term).await;
         }
         let term = Some(term);
-        let number = None;
-        self.handle_locally(Origin { term, number }).await
+        let request_id = None;
+        self.handle_locally(Origin { term, request_id }).await
     }
 
     /// Runs the request on this replica. Returns `None` without running it if this replica is not
@@ -178,7 +178,7 @@ impl Pending {
     async fn handle_locally(&self, origin: Origin) -> Option<Response> {
         let api = &self.api;
         let term = origin.term?;
-        let _running = api.handover.delay().await;
+        let _running = api.shutdown.delay().await;
         if *api.service.leadership.borrow() != Some((term, api.id)) {
             return None;
         }
@@ -190,25 +190,25 @@ impl Pending {
         }
         let mut request = self.request();
         request.extensions_mut().insert(origin);
-        let answer = self.next.clone().run(request).await;
-        answer
+        let response = self.next.clone().run(request).await;
+        response
             .extensions()
             .get::<NotExecuted>()
             .is_none()
-            .then_some(answer)
+            .then_some(response)
     }
 
     /// Forwards the request to `leader`. Returns `None` if the request should be retried, which
     /// requires that it had no effect and can no longer take effect.
     async fn forward_to(&self, leader: ReplicaId, term: u64) -> Option<Response> {
-        let awaited = self.api.service.local.receipts.expect();
-        let mut sending = pin!(self.send(leader, term, awaited.call));
+        let receipt = self.api.service.local.receipts.register();
+        let mut sending = pin!(self.send(leader, term, receipt.request_id));
         let sent = tokio::select! {
             biased;
             sent = &mut sending => sent,
             // A frozen or partitioned leader does not close its connections.
             () = self.wait_for_new_leader(term) => {
-                let outcome = self.find_outcome(term, &awaited, "the leader has changed").await;
+                let outcome = self.find_outcome(term, &receipt, "the leader has changed").await;
                 match outcome.as_ref().map(Response::status) {
                     // The response may have been overtaken by the leadership transfer.
                     Some(StatusCode::BAD_GATEWAY) => {
@@ -219,7 +219,7 @@ impl Pending {
                     _ => return outcome,
                 }
                 let sent = timeout(SURVIVAL_TIMEOUT, sending).await;
-                let has_survived = matches!(sent, Ok(Ok(_) | Err(PeerError::Refused)));
+                let has_survived = matches!(sent, Ok(Ok(_) | Err(PeerError::Unreachable)));
                 return (!has_survived).then(leader_failed);
             }
             isolated = until_isolated(&self.api.service.replica) => {
@@ -227,14 +227,14 @@ impl Pending {
             }
         };
         match sent {
-            Ok(answer) if answer.status() == StatusCode::BAD_GATEWAY => {
+            Ok(response) if response.status() == StatusCode::BAD_GATEWAY => {
                 let reason = "the leader could not determine the outcome";
-                self.find_outcome(term, &awaited, reason).await
+                self.find_outcome(term, &receipt, reason).await
             }
-            Ok(answer) => Some(answer),
-            Err(PeerError::Refused) => None,
+            Ok(response) => Some(response),
+            Err(PeerError::Unreachable) => None,
             Err(PeerError::Lost(reason)) => {
-                let outcome = self.find_outcome(term, &awaited, &reason).await;
+                let outcome = self.find_outcome(term, &receipt, &reason).await;
                 outcome.or_else(|| self.is_suspect(term).then(leader_failed))
             }
         }
@@ -242,13 +242,13 @@ impl Pending {
 
     /// Returns whether this request may be the reason why the leader of `term` does not respond.
     fn is_suspect(&self, term: u64) -> bool {
-        is_statement(&self.parts.uri) && !self.api.handover.is_announced(term)
+        is_statement(&self.parts.uri) && !self.api.shutdown.is_announced(term)
     }
 
     async fn find_outcome(
         &self,
         term: u64,
-        awaited: &ReceiptGuard<'_>,
+        receipt: &ReceiptGuard<'_>,
         reason: &str,
     ) -> Option<Response> {
         let settled = async {
@@ -258,10 +258,10 @@ impl Pending {
             }
         };
         let is_settled = timeout(TIMEOUT, settled).await.is_ok();
-        match awaited.found() {
-            ReceiptStatus::SharedResponse(answer) => Some(json(answer)),
-            ReceiptStatus::Nothing if is_settled => None,
-            ReceiptStatus::Nothing | ReceiptStatus::NoAnswer => {
+        match receipt.status() {
+            ReceiptStatus::Committed(response) => Some(json(response)),
+            ReceiptStatus::NotCommitted if is_settled => None,
+            ReceiptStatus::NotCommitted | ReceiptStatus::Unknown => {
                 Some(Failure::unknown(reason).into_response())
             }
         }
@@ -281,15 +281,15 @@ impl Pending {
         &self,
         leader: ReplicaId,
         term: u64,
-        number: u128,
+        request_id: u128,
     ) -> Result<Response, PeerError> {
-        let request = prepare_forward(self.request(), term, number);
+        let request = prepare_forward(self.request(), term, request_id);
         let (parts, body) = self.api.peers.send(leader, request).await?.into_parts();
         // The leader may fail in the middle of its response.
         let body = to_bytes(Body::new(body), usize::MAX).await;
         let body = body.map_err(|error| PeerError::Lost(error.to_string()))?;
         match parts.status {
-            StatusCode::MISDIRECTED_REQUEST => Err(PeerError::Refused),
+            StatusCode::MISDIRECTED_REQUEST => Err(PeerError::Unreachable),
             _ => Ok(Response::from_parts(parts, body.into())),
         }
     }

@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tower::ServiceExt;
 
-use crate::fixtures::{Member, Pair, pipeline};
+use crate::fixtures::{Member, Pair, pipeline_body};
 use crate::http::leader::SURVIVAL_TIMEOUT;
 use crate::state::catalog::DEFAULT;
 use crate::statements::replacement::was_applied;
@@ -57,7 +57,7 @@ impl Intercepted {
     async fn forward(&self, follower: &Member, method: &str, path: &str) -> Forwarded {
         loop {
             let request = Request::builder().method(method).uri(path);
-            let request = request.body(pipeline(&["SELECT 1"])).unwrap();
+            let request = request.body(pipeline_body(&["SELECT 1"])).unwrap();
             let response = follower.router.clone().oneshot(request);
             let mut response = tokio::spawn(async {
                 let body = to_bytes(response.await.unwrap().into_body(), usize::MAX).await;

@@ -53,7 +53,7 @@ fn add_databases(scrape: &Scrape, databases: &[Description]) {
         "database_slowest_statement_seconds",
         "Duration of the slowest statement in the database on this replica",
     );
-    let damaged = gauge(
+    let corrupt = gauge(
         "database_corrupt",
         "1 while the database file on this replica is corrupt, and absent otherwise",
     );
@@ -72,8 +72,8 @@ fn add_databases(scrape: &Scrape, databases: &[Description]) {
             let seconds = database.slowest.as_secs_f64();
             slowest.with_label_values(name).set(seconds);
         }
-        if database.damage.is_some() {
-            damaged.with_label_values(name).set(1.0);
+        if database.corruption.is_some() {
+            corrupt.with_label_values(name).set(1.0);
         }
     }
 }

@@ -61,7 +61,7 @@ impl Api {
     /// Creates the shared state.
     pub fn new(service: Arc<Service>, options: ApiOptions) -> Arc<Self> {
         let streams = Arc::new(Streams::new(STREAMS_MAX));
-        tokio::spawn(Arc::clone(&streams).watch(options.write_idle_timeout));
+        tokio::spawn(Arc::clone(&streams).expire_periodically(options.write_idle_timeout));
         Arc::new(Self {
             peers: Peers::new(
                 Arc::clone(&service),
@@ -72,7 +72,7 @@ impl Api {
             service,
             options,
             streams,
-            handover: shutdown::Handover::default(),
+            shutdown: shutdown::ShutdownState::default(),
             caught_up_term: AtomicU64::default(),
         })
     }
@@ -87,14 +87,14 @@ impl Api {
     }
 
     /// Returns the router for all endpoints.
-    pub fn pages(self: Arc<Self>) -> Router {
+    pub fn router(self: Arc<Self>) -> Router {
         let budget = MemoryBudget::default();
-        let at_leader = |pages: Router<Arc<Self>>| {
-            let pages = pages.route_layer(from_fn_with_state(Arc::clone(&self), forward));
-            pages.route_layer(from_fn_with_state(budget.clone(), collect))
+        let on_leader = |router: Router<Arc<Self>>| {
+            let router = router.route_layer(from_fn_with_state(Arc::clone(&self), forward));
+            router.route_layer(from_fn_with_state(budget.clone(), collect))
         };
         let for_database = from_fn_with_state(Arc::clone(&self), for_database);
-        let calls = Router::new()
+        let hrana_routes = Router::new()
             .route("/v2/pipeline", post(hrana::pipeline))
             .route("/v3/pipeline", post(hrana::pipeline))
             .route("/v3/cursor", post(hrana::cursor))
@@ -107,12 +107,12 @@ impl Api {
         let load = file::load.layer(from_fn_with_state(Arc::clone(&self), forward_upload));
         let files = get(file::save).put(load).route_layer(for_database.clone());
         let files = files.route_layer(from_fn_with_state(Arc::clone(&self), file::catch_up));
-        let of_database = at_leader(calls)
+        let database_routes = on_leader(hrana_routes)
             .route("/v1/execute", v1.clone())
             .route("/v1/batch", v1)
             .route_layer(for_database)
             .route("/file", files);
-        let of_operator = at_leader(namespaces())
+        let operator_routes = on_leader(namespaces())
             .route("/metrics", get(metrics::metrics))
             .route("/replica/{cluster}/ready", get(health::for_follower))
             .route("/replica/{cluster}/stopping/{term}", get(shutdown::record))
@@ -122,8 +122,8 @@ impl Api {
                 get(repair::send),
             )
             .route_layer(from_fn_with_state(Arc::clone(&self), for_operator));
-        let pages = of_database
-            .merge(of_operator)
+        let router = database_routes
+            .merge(operator_routes)
             // `collect` and `file::load` enforce their own limits.
             .layer(DefaultBodyLimit::disable())
             // Clients probe these endpoints to detect the supported protocol versions.
@@ -138,7 +138,7 @@ impl Api {
             ))
             .with_state(Arc::clone(&self));
         // The database name must be removed from the path before routing.
-        let named = Router::new().fallback_service(pages);
+        let named = Router::new().fallback_service(router);
         let named = named.layer(from_fn_with_state(Arc::clone(&self), names::take_name));
         named.layer(from_fn_with_state(self, health::reject_during_repair))
     }

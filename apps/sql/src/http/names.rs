@@ -53,12 +53,12 @@ fn from_headers(headers: &HeaderMap, domain: Option<&str>) -> Result<String, Fai
         let name = name.map_err(|_| Failure::invalid("x-namespace-bin must be Base64"))?;
         return Ok(String::from_utf8_lossy(&name).into_owned());
     }
-    let of_host = || {
+    let from_host = || {
         let host = text(HOST)?.to_ascii_lowercase();
         let (label, rest) = host.split(':').next()?.split_once('.')?;
         rest.eq_ignore_ascii_case(domain?).then(|| label.to_owned())
     };
-    let name = text(NAME).map(String::from).or_else(of_host);
+    let name = text(NAME).map(String::from).or_else(from_host);
     Ok(name.unwrap_or_else(|| DEFAULT.to_owned()))
 }
 

@@ -31,18 +31,20 @@ const SPARE_BYTES: u64 = 256 << 20;
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Config {
-    #[serde(deserialize_with = "given")]
+    #[serde(deserialize_with = "present")]
     max_db_size: Option<Option<ByteSize>>,
-    #[serde(deserialize_with = "given")]
+    #[serde(deserialize_with = "present")]
     statement_timeout_ms: Option<Option<u32>>,
-    #[serde(deserialize_with = "given")]
+    #[serde(deserialize_with = "present")]
     token: Option<Option<String>>,
-    #[serde(deserialize_with = "given")]
+    #[serde(deserialize_with = "present")]
     previous_token: Option<Option<String>>,
 }
 
-fn given<'de, T: Deserialize<'de>, D: Deserializer<'de>>(from: D) -> Result<Option<T>, D::Error> {
-    T::deserialize(from).map(Some)
+fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(deserializer).map(Some)
 }
 
 /// The description of a database on this replica.
@@ -61,7 +63,8 @@ pub struct Description {
     #[serde(skip)]
     pub slowest: Duration,
     /// A description of the corruption in the local file, or `None` if the file is intact.
-    pub damage: Option<String>,
+    #[serde(rename = "damage")]
+    pub corruption: Option<String>,
 }
 
 /// Describes all databases, sorted by name.
@@ -73,17 +76,17 @@ pub fn describe_all(service: &Service) -> Vec<Description> {
 
 fn describe(service: &Service, name: String, record: &Record) -> Option<Description> {
     let database = service.state().databases.get(record.id)?;
-    let statistics = &database.traffic.statistics;
+    let statistics = &database.queues.statistics;
     let settings = record.settings;
     Some(Description {
         name,
         bytes: record.bytes(),
         max_db_size: settings.max_bytes,
-        statement_timeout_ms: settings.statement_max().as_millis() as u64,
+        statement_timeout_ms: settings.statement_timeout().as_millis() as u64,
         has_token: settings.token.is_some(),
         statements: statistics.count(),
         slowest: statistics.slowest(),
-        damage: database.stored().corruption().map(str::to_owned),
+        corruption: database.stored().corruption().map(str::to_owned),
     })
 }
 
@@ -186,7 +189,7 @@ fn settings(api: &Api, body: &[u8]) -> Result<NewSettings, Failure> {
     }
     Ok(NewSettings {
         max_bytes: config.max_db_size.map(|limit| limit.map(|size| size.0)),
-        statement_ms_max: config.statement_timeout_ms,
+        statement_timeout_ms: config.statement_timeout_ms,
         token: config.token.map(|token| token.as_deref().map(access::hash)),
         previous_token: (config.previous_token).map(|token| token.as_deref().map(access::hash)),
     })
@@ -203,10 +206,10 @@ fn check_token(api: &Api, token: &str) -> Result<(), Failure> {
             "a database token must differ from the operator token",
         ));
     }
-    let is_fit =
+    let is_valid =
         token.len() >= TOKEN_BYTES_MIN && token.bytes().all(|byte| byte.is_ascii_graphic());
     let text = format!(
         "a token must have at least {TOKEN_BYTES_MIN} printable ASCII characters and no spaces"
     );
-    is_fit.then_some(()).ok_or_else(|| Failure::invalid(text))
+    is_valid.then_some(()).ok_or_else(|| Failure::invalid(text))
 }

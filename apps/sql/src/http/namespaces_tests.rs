@@ -3,28 +3,28 @@
 use axum::extract::Request;
 use serde_json::{Value, json};
 
-use crate::fixtures::{TestDatabase, pipeline};
+use crate::fixtures::{TestDatabase, pipeline_body};
 use crate::http::api::ApiOptions;
 
 const OPERATOR: &str = "the-token-of-the-operator";
 const ADA: &str = "the-token-of-ada-only";
 
 impl TestDatabase {
-    fn manage(&self, call: &str, body: Value) -> u16 {
+    fn manage(&self, route: &str, body: Value) -> u16 {
         self.status(
-            &format!("POST /v1/namespaces/{call}"),
+            &format!("POST /v1/namespaces/{route}"),
             OPERATOR,
             body.to_string(),
         )
     }
 
-    fn status(&self, call: &str, token: &str, body: String) -> u16 {
-        self.with_header(call, ("authorization", &format!("Bearer {token}")), body)
+    fn status(&self, route: &str, token: &str, body: String) -> u16 {
+        self.with_header(route, ("authorization", &format!("Bearer {token}")), body)
             .0
     }
 
-    fn with_header(&self, call: &str, (name, value): (&str, &str), body: String) -> (u16, Value) {
-        let (method, path) = call
+    fn with_header(&self, route: &str, (name, value): (&str, &str), body: String) -> (u16, Value) {
+        let (method, path) = route
             .split_once(' ')
             .expect("request should have a method and a path");
         let request = Request::builder()
@@ -32,7 +32,7 @@ impl TestDatabase {
             .uri(path)
             .header(name, value);
         let (status, body) =
-            self.answer(request.body(body.into()).expect("request should be valid"));
+            self.send_request(request.body(body.into()).expect("request should be valid"));
         (status, serde_json::from_slice(&body).unwrap_or_default())
     }
 
@@ -52,7 +52,7 @@ impl TestDatabase {
     }
 }
 
-fn with_login() -> TestDatabase {
+fn with_tokens() -> TestDatabase {
     let database = TestDatabase::with(ApiOptions {
         tokens: vec![OPERATOR.to_owned()],
         ..ApiOptions::default()
@@ -65,9 +65,9 @@ fn with_login() -> TestDatabase {
 #[test]
 fn previous_token_works_until_it_is_revoked() {
     const NEW: &str = "the-new-token-of-ada";
-    let database = with_login();
+    let database = with_tokens();
     let statuses = || {
-        let query = || pipeline(&["SELECT 1"]);
+        let query = || pipeline_body(&["SELECT 1"]);
         [ADA, NEW].map(|token| database.status("POST /dev/ada/v2/pipeline", token, query()))
     };
     assert_eq!(statuses(), [200, 401]);
@@ -86,14 +86,14 @@ fn name_comes_from_path_header_or_host() {
         ..ApiOptions::default()
     });
     assert_eq!(database.manage("ada/create", json!({})), 200);
-    database.call_at("/dev/ada", &["CREATE TABLE of_ada (x)"]);
+    database.pipeline_at("/dev/ada", &["CREATE TABLE of_ada (x)"]);
     let table = |path: &str, header| {
-        let body = pipeline(&["SELECT name FROM sqlite_schema"]);
-        let (_, answer) = database.with_header(&format!("POST {path}/v2/pipeline"), header, body);
-        let found = &answer["results"][0]["response"]["result"]["rows"][0][0]["value"];
+        let body = pipeline_body(&["SELECT name FROM sqlite_schema"]);
+        let (_, response) = database.with_header(&format!("POST {path}/v2/pipeline"), header, body);
+        let found = &response["results"][0]["response"]["result"]["rows"][0][0]["value"];
         found
             .as_str()
-            .or(answer["code"].as_str())
+            .or(response["code"].as_str())
             .map(str::to_owned)
     };
     for (path, header, expected) in [
@@ -118,8 +118,8 @@ fn name_comes_from_path_header_or_host() {
 #[test]
 fn databases_are_created_forked_and_deleted() {
     let database = TestDatabase::new();
-    database.call(&["INSERT INTO t VALUES (1)"]);
-    for (call, body, status) in [
+    database.pipeline(&["INSERT INTO t VALUES (1)"]);
+    for (route, body, status) in [
         ("default/fork/copy", json!({}), 200),
         ("default/fork/copy", json!({}), 400),
         ("nothing/fork/other", json!({}), 404),
@@ -130,9 +130,9 @@ fn databases_are_created_forked_and_deleted() {
         ("other/create", json!({ "token": ADA }), 400),
         ("other/config", json!({}), 404),
     ] {
-        assert_eq!(database.manage(call, body), status, "{call}");
+        assert_eq!(database.manage(route, body), status, "{route}");
     }
-    let results = database.call_at(
+    let results = database.pipeline_at(
         "/dev/copy",
         &["INSERT INTO t SELECT x + 1 FROM t RETURNING x"],
     );
@@ -146,11 +146,12 @@ fn databases_are_created_forked_and_deleted() {
 
 #[test]
 fn token_grants_access_to_one_database() {
-    let database = with_login();
+    let database = with_tokens();
     assert_eq!(database.manage("ada/fork/copy", json!({})), 200);
-    let statuses =
-        |call: &str| [OPERATOR, ADA, ""].map(|token| database.status(call, token, pipeline(&[])));
-    for (call, expected) in [
+    let statuses = |route: &str| {
+        [OPERATOR, ADA, ""].map(|token| database.status(route, token, pipeline_body(&[])))
+    };
+    for (route, expected) in [
         ("POST /dev/ada/v2/pipeline", [200, 200, 401]),
         ("GET /dev/ada/file", [200, 200, 401]),
         ("POST /dev/bob/v2/pipeline", [200, 401, 401]),
@@ -163,7 +164,7 @@ fn token_grants_access_to_one_database() {
         ("GET /health", [200, 200, 200]),
         ("GET /v2", [200, 200, 200]),
     ] {
-        assert_eq!(statuses(call), expected, "{call}");
+        assert_eq!(statuses(route), expected, "{route}");
     }
     assert_eq!(database.manage("ada/config", json!({ "token": null })), 200);
     assert_eq!(statuses("POST /dev/ada/v2/pipeline"), [200, 401, 401]);
@@ -171,21 +172,21 @@ fn token_grants_access_to_one_database() {
 
 #[test]
 fn stream_cannot_be_resumed_from_another_database() {
-    let database = with_login();
+    let database = with_tokens();
     let send = |name, token, body| {
-        let call = format!("POST /dev/{name}/v2/pipeline");
+        let route = format!("POST /dev/{name}/v2/pipeline");
         let token = format!("Bearer {token}");
         database
-            .with_header(&call, ("authorization", &token), body)
+            .with_header(&route, ("authorization", &token), body)
             .1
     };
-    let baton = &send("bob", OPERATOR, pipeline(&["BEGIN"]))["baton"];
-    let answer = send(
+    let baton = &send("bob", OPERATOR, pipeline_body(&["BEGIN"]))["baton"];
+    let response = send(
         "ada",
         ADA,
         json!({ "baton": baton, "requests": [] }).to_string(),
     );
-    assert_eq!(answer["code"], "STREAM_EXPIRED");
+    assert_eq!(response["code"], "STREAM_EXPIRED");
 }
 
 #[test]
@@ -196,7 +197,7 @@ fn size_limit_is_enforced() {
         200
     );
     let code = |statements: &[&str]| {
-        let results = database.call_at("/dev/small", statements);
+        let results = database.pipeline_at("/dev/small", statements);
         results
             .iter()
             .find_map(|result| result["code"].as_str().map(str::to_owned))
@@ -208,7 +209,7 @@ fn size_limit_is_enforced() {
     assert_eq!(code(&["BEGIN", large]).as_deref(), full);
     assert_eq!(code(&["UPDATE t SET x = 1 WHERE 0"]), None);
 
-    database.call(&[large, large]);
+    database.pipeline(&[large, large]);
     let (_, backup) = database.send("GET", "/file", ());
     assert_eq!(
         database.send("PUT", "/dev/small/file", backup.clone()).0,
@@ -225,17 +226,17 @@ fn size_limit_is_enforced() {
 #[test]
 fn metrics_and_config_report_each_database() {
     let database = TestDatabase::new();
-    database.call(&["SELECT 1", "SELECT 2", "SELECT 3"]);
-    let page = String::from_utf8(database.send("GET", "/metrics", ()).1.into())
+    database.pipeline(&["SELECT 1", "SELECT 2", "SELECT 3"]);
+    let metrics = String::from_utf8(database.send("GET", "/metrics", ()).1.into())
         .expect("metrics should be UTF-8");
     for line in [
         "bytes{database=\"default\"} 8192\n",
         "statements_total{database=\"default\"} 3\n",
         "slowest_statement_seconds{database=\"default\"} ",
     ] {
-        assert!(page.contains(line), "{page}");
+        assert!(metrics.contains(line), "{metrics}");
     }
-    let call = "GET /v1/namespaces/default/config";
-    let (_, described) = database.with_header(call, ("accept", "*/*"), String::new());
+    let route = "GET /v1/namespaces/default/config";
+    let (_, described) = database.with_header(route, ("accept", "*/*"), String::new());
     assert_eq!(described["statements"], 3);
 }

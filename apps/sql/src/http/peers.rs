@@ -31,7 +31,7 @@ pub struct Peers {
 pub enum PeerError {
     /// The request was not executed.
     #[error("replica is unreachable")]
-    Refused,
+    Unreachable,
     /// The request may have been executed.
     #[error("{0}")]
     Lost(String),
@@ -66,10 +66,10 @@ impl Peers {
         to: ReplicaId,
         mut request: Request,
     ) -> Result<Response<Incoming>, PeerError> {
-        let address = self.address(to).ok_or(PeerError::Refused)?;
+        let address = self.address(to).ok_or(PeerError::Unreachable)?;
         // The connector adds TLS regardless of the scheme.
         let uri = format!("http://{address}{}", request.uri().path()).parse();
-        *request.uri_mut() = uri.map_err(|_| PeerError::Refused)?;
+        *request.uri_mut() = uri.map_err(|_| PeerError::Unreachable)?;
         // Replace the `Host` header and remove the `Origin` header. This replica has already
         // checked both, and the peer might reject the original host name.
         let headers = request.headers_mut();
@@ -77,7 +77,7 @@ impl Peers {
         headers.remove(ORIGIN);
         self.client.request(request).await.map_err(|error| {
             if error.is_connect() {
-                PeerError::Refused
+                PeerError::Unreachable
             } else {
                 PeerError::Lost(error.to_string())
             }
@@ -100,13 +100,13 @@ impl Peers {
         request
             .headers_mut()
             .extend(self.token.clone().map(|token| (AUTHORIZATION, token)));
-        let answer = self.send(from, request).await?;
-        if answer.status().is_success() {
-            Ok(Body::new(answer.into_body()))
+        let response = self.send(from, request).await?;
+        if response.status().is_success() {
+            Ok(Body::new(response.into_body()))
         } else {
             Err(PeerError::Lost(format!(
                 "unexpected status {}",
-                answer.status()
+                response.status()
             )))
         }
     }

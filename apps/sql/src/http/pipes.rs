@@ -13,20 +13,22 @@ use tokio::time::timeout;
 /// The timeout after which a stalled transfer is aborted.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size of each body chunk.
-const PART_BYTES: usize = 128 << 10;
+const CHUNK_BYTES: usize = 128 << 10;
 
 /// Returns a body that `write` produces on a blocking thread. If `write` fails, the body is
 /// aborted.
 pub fn written_by(write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static) -> Body {
-    let (sender, parts) = mpsc::channel(2);
+    let (sender, chunks) = mpsc::channel(2);
     spawn_blocking(move || {
-        let mut out = BufWriter::with_capacity(PART_BYTES, BodyWriter(sender));
+        let mut out = BufWriter::with_capacity(CHUNK_BYTES, BodyWriter(sender));
         let written = write(&mut out).and_then(|()| out.flush());
         let (out, _) = out.into_parts();
         written.or_else(|error| out.send(Err(error)))
     });
-    let parts = stream::unfold(parts, async |mut parts| Some((parts.recv().await?, parts)));
-    Body::from_stream(parts)
+    let chunks = stream::unfold(chunks, async |mut chunks| {
+        Some((chunks.recv().await?, chunks))
+    });
+    Body::from_stream(chunks)
 }
 
 struct BodyWriter(mpsc::Sender<io::Result<Bytes>>);
@@ -34,8 +36,8 @@ struct BodyWriter(mpsc::Sender<io::Result<Bytes>>);
 impl BodyWriter {
     /// Sends one chunk of the body. Times out if the client stops reading, because the database
     /// view uses disk space for as long as it is open.
-    fn send(&self, part: io::Result<Bytes>) -> io::Result<()> {
-        let sent = Handle::current().block_on(self.0.send_timeout(part, STALL_TIMEOUT));
+    fn send(&self, chunk: io::Result<Bytes>) -> io::Result<()> {
+        let sent = Handle::current().block_on(self.0.send_timeout(chunk, STALL_TIMEOUT));
         sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 }
@@ -53,28 +55,28 @@ impl Write for BodyWriter {
 
 /// A blocking reader for a body. It must be used on one of the runtime's blocking threads.
 pub struct BodyReader {
-    parts: BodyDataStream,
-    part: Bytes,
+    chunks: BodyDataStream,
+    chunk: Bytes,
 }
 
 impl From<Body> for BodyReader {
     fn from(body: Body) -> Self {
-        let parts = body.into_data_stream();
-        let part = Bytes::new();
-        Self { parts, part }
+        let chunks = body.into_data_stream();
+        let chunk = Bytes::new();
+        Self { chunks, chunk }
     }
 }
 
 impl Read for BodyReader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.part.is_empty() {
-            match Handle::current().block_on(timeout(STALL_TIMEOUT, self.parts.next()))? {
-                Some(part) => self.part = part.map_err(io::Error::other)?,
+        while self.chunk.is_empty() {
+            match Handle::current().block_on(timeout(STALL_TIMEOUT, self.chunks.next()))? {
+                Some(chunk) => self.chunk = chunk.map_err(io::Error::other)?,
                 None => return Ok(0),
             }
         }
-        let count = out.len().min(self.part.len());
-        out[..count].copy_from_slice(&self.part.split_to(count));
+        let count = out.len().min(self.chunk.len());
+        out[..count].copy_from_slice(&self.chunk.split_to(count));
         Ok(count)
     }
 }

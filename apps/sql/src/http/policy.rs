@@ -62,7 +62,7 @@ async fn check_all_have_tokens(api: &Api) -> Result<(), Failure> {
             let response = api
                 .peers
                 .send(id, request.expect("request should be valid"));
-            matches!(timeout(PROBE_TIMEOUT, response).await, Ok(Ok(it)) if it.status() == 401)
+            matches!(timeout(PROBE_TIMEOUT, response).await, Ok(Ok(response)) if response.status() == 401)
         };
         if !has_token {
             let text = format!("replica {id} is unreachable, or was started without --token-file");

@@ -34,10 +34,10 @@ type AnyError = Box<dyn Error + Send + Sync>;
 /// Starts the repair task, and installs the callback that queries a snapshot recipient's inventory.
 pub fn start(api: &Arc<Api>) {
     tokio::spawn(repair_loop(Arc::clone(api)));
-    let asking = Arc::downgrade(api);
+    let weak_api = Arc::downgrade(api);
     let runtime = Handle::current();
-    let send_request = move |recipient| {
-        let api = asking.upgrade()?;
+    let query_inventory = move |recipient| {
+        let api = weak_api.upgrade()?;
         runtime.block_on(async {
             timeout(TIMEOUT, request_inventory(&api, recipient))
                 .await
@@ -45,11 +45,11 @@ pub fn start(api: &Arc<Api>) {
         })
     };
     // If the recipient does not respond, the snapshot includes all databases.
-    let send_request = Box::new(move |recipient| send_request(recipient).unwrap_or_default());
+    let query_inventory = Box::new(move |recipient| query_inventory(recipient).unwrap_or_default());
     api.service
         .local
         .request_inventory
-        .get_or_init(|| send_request);
+        .get_or_init(|| query_inventory);
 }
 
 async fn request_inventory(api: &Api, replica: ReplicaId) -> Option<Inventory> {
@@ -84,8 +84,8 @@ pub async fn send(
 
 /// Rejects a request from a replica of another cluster.
 pub fn check_cluster_id(api: &Api, cluster: u64) -> Result<(), StatusCode> {
-    let is_ours = cluster == api.service.replica.status().cluster_id;
-    is_ours.then_some(()).ok_or(StatusCode::NOT_FOUND)
+    let is_same_cluster = cluster == api.service.replica.status().cluster_id;
+    is_same_cluster.then_some(()).ok_or(StatusCode::NOT_FOUND)
 }
 
 async fn repair_loop(api: Arc<Api>) {

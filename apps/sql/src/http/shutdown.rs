@@ -16,14 +16,14 @@ use crate::http::repair::check_cluster_id;
 
 /// This replica's state for its own shutdown and for that of its leader.
 #[derive(Default)]
-pub struct Handover {
+pub struct ShutdownState {
     /// Each request holds a read lock while it runs on the leader.
     requests: RwLock<()>,
     /// The last term whose leader has announced its shutdown.
     stopping_term: AtomicU64,
 }
 
-impl Handover {
+impl ShutdownState {
     /// Waits for a transfer that is in progress, and returns a guard that delays the next one.
     pub(super) async fn delay(&self) -> RwLockReadGuard<'_, ()> {
         self.requests.read().await
@@ -52,7 +52,7 @@ pub async fn transfer(api: Arc<Api>) {
     let deadline = Instant::now() + TRANSFER_TIMEOUT / 2;
     let (announced, paused) = tokio::join!(
         timeout_at(deadline, announced),
-        timeout_at(deadline, api.handover.requests.write()),
+        timeout_at(deadline, api.shutdown.requests.write()),
     );
     if announced.is_err() || paused.is_err() {
         apps_common::log!("the wait for other replicas and running requests timed out");
@@ -66,6 +66,6 @@ pub async fn record(
     Path((cluster, term)): Path<(u64, u64)>,
 ) -> Result<(), StatusCode> {
     check_cluster_id(&api, cluster)?;
-    api.handover.stopping_term.store(term, Ordering::SeqCst);
+    api.shutdown.stopping_term.store(term, Ordering::SeqCst);
     Ok(())
 }

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tower::ServiceExt;
 
 use crate::failure::Failure;
-use crate::fixtures::{TestDatabase, code, pipeline};
+use crate::fixtures::{TestDatabase, code, pipeline_body};
 use crate::http::api::ApiOptions;
 use crate::statements::client::Caller;
 use crate::statements::hrana;
@@ -30,12 +30,12 @@ fn infinite_statement_stops_when_the_client_disconnects() {
             .await
             .expect("bind should succeed");
         let address = listener.local_addr().expect("listener should be bound");
-        let pages = database.pages.clone();
-        tokio::spawn(axum::serve(listener, pages).into_future());
+        let router = database.router.clone();
+        tokio::spawn(axum::serve(listener, router).into_future());
         address
     });
     let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) INSERT INTO t SELECT count(*) FROM n";
-    let body = pipeline(&[
+    let body = pipeline_body(&[
         "INSERT INTO t VALUES (1)",
         endless,
         "INSERT INTO t VALUES (2)",
@@ -44,12 +44,12 @@ fn infinite_statement_stops_when_the_client_disconnects() {
         "POST /v2/pipeline HTTP/1.1\r\nContent-Length: {}\r\n\r\n",
         body.len()
     );
-    let mut caller = TcpStream::connect(address).expect("server should be listening");
-    caller
+    let mut stream = TcpStream::connect(address).expect("server should be listening");
+    stream
         .write_all((head + &body).as_bytes())
         .expect("request should be sent");
     until("the first row is inserted", || !database.rows().is_empty());
-    drop(caller);
+    drop(stream);
     // The infinite statement blocks other writers for as long as it runs.
     assert_eq!(
         code(&mut database.session(), "INSERT INTO t VALUES (3)"),
@@ -65,10 +65,10 @@ fn statement_is_interrupted_promptly_after_disconnect() {
     let database = TestDatabase::new();
     let client = database.client();
     let connection = client.connection.lock();
-    let watched = &client.watched;
-    watched.set_interrupt(Some(Caller::new()), Duration::from_secs(60));
+    let hooks = &client.hooks;
+    hooks.set_interrupt(Some(Caller::new()), Duration::from_secs(60));
     let sql = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 50) SELECT count(*) FROM n";
-    let result = watched.for_client(|| connection.query_row(sql, [], |_| Ok(())));
+    let result = hooks.for_client(|| connection.query_row(sql, [], |_| Ok(())));
     let code = result.map_err(|error| Failure::from(error).code);
     assert_eq!(code, Err("SQLITE_INTERRUPT"));
 }
@@ -83,23 +83,23 @@ fn partial_bodies_share_a_budget_and_do_not_starve_small_requests() {
     };
     let megabyte = Bytes::from(vec![b' '; 1 << 20]);
     database.runtime.block_on(async {
-        let pages = database.pages.clone();
-        let mut calls = JoinSet::new();
+        let router = database.router.clone();
+        let mut requests = JoinSet::new();
         for _ in 0..5 {
             let parts = stream::repeat(megabyte.clone())
                 .take(60)
                 .chain(stream::pending());
             let body = Body::from_stream(parts.map(Ok::<_, io::Error>));
-            calls.spawn(pages.clone().oneshot(post("/v2/pipeline", body)));
+            requests.spawn(router.clone().oneshot(post("/v2/pipeline", body)));
         }
-        let first = timeout(Duration::from_secs(30), calls.join_next()).await;
+        let first = timeout(Duration::from_secs(30), requests.join_next()).await;
         let Ok(Some(Ok(Ok(rejected)))) = first else {
             panic!("one of the five bodies should be rejected");
         };
         assert_eq!(rejected.status(), 503);
-        let small = post("/v2/pipeline", pipeline(&["SELECT 1"]).into());
-        let Ok(answer) = pages.oneshot(small).await;
-        assert_eq!(answer.status(), 200);
+        let small = post("/v2/pipeline", pipeline_body(&["SELECT 1"]).into());
+        let Ok(response) = router.oneshot(small).await;
+        assert_eq!(response.status(), 200);
     });
 }
 
@@ -108,7 +108,7 @@ fn response_size_limit_covers_the_whole_pipeline() {
     let database = TestDatabase::new();
     // The first result is small enough to read quickly. The second result would be within the size
     // limit on its own.
-    let results = database.call(&[
+    let results = database.pipeline(&[
         "SELECT zeroblob(200000)",
         "SELECT zeroblob(67000000)",
         "SELECT 1",
@@ -131,11 +131,11 @@ fn column_names_and_errors_count_toward_the_response_limit() {
         let mut requests = vec![store(0, &texts[0]), store(1, &texts[1])];
         requests.resize(72, entry.clone());
         let mut session = database.session();
-        let answer = |request| {
+        let handle = |request| {
             let request = serde_json::from_value(request).unwrap();
-            hrana::answer(&mut session, &request)
+            hrana::handle(&mut session, &request)
         };
-        let results = Vec::from_iter(requests.into_iter().map(answer));
+        let results = Vec::from_iter(requests.into_iter().map(handle));
         let last = serde_json::to_string(&results[71]).unwrap();
         assert!(last.contains("response too large"), "{entry}");
     }
@@ -184,7 +184,7 @@ fn write_transaction_expires_after_the_configured_idle_time() {
 fn stream_keeps_its_settings_between_requests() {
     let database = TestDatabase::new();
     let streams = Streams::new(1);
-    for (name, own, usual) in [
+    for (name, custom, default) in [
         ("foreign_keys", "OFF", "ON"),
         ("analysis_limit", "100", "0"),
         ("busy_timeout", "100", "5000"),
@@ -197,11 +197,14 @@ fn stream_keeps_its_settings_between_requests() {
         ("reverse_unordered_selects", "ON", "OFF"),
     ] {
         let mut session = database.session();
-        assert_eq!(code(&mut session, &format!("PRAGMA {name} = {own}")), None);
+        assert_eq!(
+            code(&mut session, &format!("PRAGMA {name} = {custom}")),
+            None
+        );
         let baton = streams.put(session).expect(name);
         let mut session = streams.take(&baton, 0).expect("stream should be stored");
         // A stream with default settings is not stored, so it cannot expire.
-        let reset = code(&mut session, &format!("PRAGMA {name} = {usual}"));
+        let reset = code(&mut session, &format!("PRAGMA {name} = {default}"));
         assert_eq!((reset, streams.put(session)), (None, None), "{name}");
     }
 }
@@ -219,8 +222,8 @@ fn unknown_read_consistency_is_rejected() {
         let request = (values.iter()).fold(request, |builder, value| {
             builder.header(super::api::READS, *value)
         });
-        let request = request.body(pipeline(&["SELECT 1"]).into()).unwrap();
-        assert_eq!(database.answer(request).0, status, "{values:?}");
+        let request = request.body(pipeline_body(&["SELECT 1"]).into()).unwrap();
+        assert_eq!(database.send_request(request).0, status, "{values:?}");
     }
 }
 
@@ -237,7 +240,7 @@ fn backup_limit_does_not_block_the_operator() {
     let send = |request: Builder, token: &str, body: String| {
         let request = request.header("authorization", format!("Bearer {token}"));
         let request = request.body(Body::from(body)).unwrap();
-        let response = database.pages.clone().oneshot(request);
+        let response = database.router.clone().oneshot(request);
         let response = async { timeout(Duration::from_secs(30), response).await };
         let response = database.runtime.block_on(response);
         response.expect("request should not hang").unwrap()

@@ -89,8 +89,8 @@ fn check(file: &Connection) -> Result<(), Failure> {
         return Err(unusable("it is empty"));
     }
     // A table with this name would shadow the virtual table that replicas use for page access.
-    let hides = file.query_row("PRAGMA table_list(sqlite_dbpage)", [], |_| Ok(()));
-    match hides.optional()? {
+    let shadow = file.query_row("PRAGMA table_list(sqlite_dbpage)", [], |_| Ok(()));
+    match shadow.optional()? {
         Some(()) => Err(unusable("it has a table named `sqlite_dbpage`")),
         None => Ok(()),
     }

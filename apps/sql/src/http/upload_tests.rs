@@ -10,7 +10,7 @@ use tempfile::NamedTempFile;
 
 use crate::files::pages::{LOCK_PAGE, PAGE_BYTES, Page};
 use crate::files::view::plain;
-use crate::fixtures::{TestDatabase, code, send_request};
+use crate::fixtures::{TestDatabase, code, query};
 use crate::http::file::receive;
 use crate::http::upload::replace;
 use crate::state::tests::dump;
@@ -69,14 +69,14 @@ impl Plain {
 
 impl TestDatabase {
     fn upload(&self, file: Vec<u8>) {
-        let (status, answer) = self.send("PUT", "/file", file);
-        assert_eq!(status, 204, "{answer:?}");
+        let (status, response) = self.send("PUT", "/file", file);
+        assert_eq!(status, 204, "{response:?}");
     }
 
     fn backup(&self) -> Vec<u8> {
-        let (status, answer) = self.send("GET", "/file", ());
-        assert_eq!(status, 200, "{answer:?}");
-        answer.to_vec()
+        let (status, response) = self.send("GET", "/file", ());
+        assert_eq!(status, 200, "{response:?}");
+        response.to_vec()
     }
 }
 
@@ -97,7 +97,7 @@ fn backup_with_auto_vacuum_can_be_restored() {
     let deleted = code(&mut database.session(), "DELETE FROM t WHERE rowid > 50");
     assert_eq!(deleted, None);
     database.upload(database.backup());
-    let counted = send_request(&mut database.session(), "SELECT count(*) FROM t");
+    let counted = query(&mut database.session(), "SELECT count(*) FROM t");
     assert_eq!(counted, Ok(vec![50]));
 }
 
@@ -109,7 +109,7 @@ fn upload_can_change_the_text_encoding() {
         assert_eq!(code(&mut old, "SELECT count(*) FROM t"), None);
         database.upload(Plain::with(&format!("PRAGMA encoding = '{encoding}'; {TABLE}")).bytes());
         let insert = "INSERT INTO t VALUES ('ä') RETURNING unicode(x)";
-        assert_eq!(send_request(&mut database.session(), insert), Ok(vec![228]));
+        assert_eq!(query(&mut database.session(), insert), Ok(vec![228]));
         assert_eq!(code(&mut old, insert), Some("STREAM_EXPIRED"));
     }
 }
@@ -133,21 +133,21 @@ fn open_connection_sees_the_uploaded_schema() {
 fn unusable_file_changes_nothing() {
     let database = TestDatabase::new();
     let before = database.backup();
-    let right = Plain::with(&format!("{TABLE}; {}", insert(50, 250))).bytes();
+    let valid = Plain::with(&format!("{TABLE}; {}", insert(50, 250))).bytes();
     let with = |offset: usize, byte| {
-        let mut file = right.clone();
+        let mut file = valid.clone();
         file[offset] = byte;
         file
     };
-    let hides_pages = "PRAGMA writable_schema = ON; CREATE TABLE sqlite_dbpage (pgno, data);
+    let shadows_pages = "PRAGMA writable_schema = ON; CREATE TABLE sqlite_dbpage (pgno, data);
          INSERT INTO sqlite_dbpage VALUES (1, x'00')";
-    let mut files = vec![vec![], vec![1], vec![1; 8192], right[..9000].to_vec()];
+    let mut files = vec![vec![], vec![1], vec![1; 8192], valid[..9000].to_vec()];
     // Corrupt the write and read versions, the schema format, and a table page.
     files.extend([with(18, 3), with(19, 3), with(47, 5), with(4096, 99)]);
-    files.push(Plain::with(hides_pages).bytes());
+    files.push(Plain::with(shadows_pages).bytes());
     for (number, file) in files.into_iter().enumerate() {
-        let (status, answer) = database.send("PUT", "/file", file);
-        assert_eq!(status, 400, "file {number}: {answer:?}");
+        let (status, response) = database.send("PUT", "/file", file);
+        assert_eq!(status, 400, "file {number}: {response:?}");
         assert!(database.backup() == before, "file {number}");
     }
 }
@@ -157,11 +157,11 @@ fn non_unicode_schema_is_rejected() {
     let database = TestDatabase::new();
     for table in ["t (x MARK)", "t (MARK)", "MARK (x)"] {
         let mut file = Plain::with(&format!("CREATE TABLE {table}")).bytes();
-        while let Some(at) = file.windows(4).position(|window| window == b"MARK") {
-            file[at] = 0xff;
+        while let Some(index) = file.windows(4).position(|window| window == b"MARK") {
+            file[index] = 0xff;
         }
-        let (status, answer) = database.send("PUT", "/file", file);
-        assert_eq!(status, 400, "{table}: {answer:?}");
+        let (status, response) = database.send("PUT", "/file", file);
+        assert_eq!(status, 400, "{table}: {response:?}");
     }
 }
 
@@ -188,7 +188,7 @@ fn infinite_file_check_stops_when_the_client_disconnects() {
     );
     let rejected = replace(
         &database.service,
-        &database.default(),
+        &database.default_database(),
         endless.file,
         Caller::new(),
     );
@@ -196,16 +196,12 @@ fn infinite_file_check_stops_when_the_client_disconnects() {
 }
 
 /// Returns a valid file with a random header and random rows.
-fn random_file(chance: &mut StdRng) -> Vec<u8> {
-    let page_bytes: u32 = *[512, 1024, 4096, 4096, 4096, 65_536]
-        .choose(chance)
-        .expect("one");
-    let encoding = ["UTF-8", "UTF-16le", "UTF-16be"]
-        .choose(chance)
-        .expect("one");
-    let vacuum = chance.random_range(0..3);
-    let user = chance.random::<i32>();
-    let application = chance.random::<i32>();
+fn random_file(rng: &mut StdRng) -> Vec<u8> {
+    let page_bytes: u32 = *[512, 1024, 4096, 4096, 4096, 65_536].choose(rng).unwrap();
+    let encoding = ["UTF-8", "UTF-16le", "UTF-16be"].choose(rng).unwrap();
+    let vacuum = rng.random_range(0..3);
+    let user = rng.random::<i32>();
+    let application = rng.random::<i32>();
     let mut empty = Plain::with(&format!(
         "PRAGMA page_size = {page_bytes}; PRAGMA encoding = '{encoding}'; PRAGMA auto_vacuum = {vacuum};
          PRAGMA user_version = {user}; PRAGMA application_id = {application}; CREATE TABLE t (x); DROP TABLE t; VACUUM"
@@ -213,38 +209,38 @@ fn random_file(chance: &mut StdRng) -> Vec<u8> {
     .bytes();
     // The reserved bytes and the schema format cannot be set with SQL, so patch the file. The empty
     // schema page also records the usable page size.
-    empty[20] = *[0, 0, 8, 32].choose(chance).expect("one");
+    empty[20] = *[0, 0, 8, 32].choose(rng).unwrap();
     let usable = (page_bytes - u32::from(empty[20])) as u16;
     empty[105..107].copy_from_slice(&usable.to_be_bytes());
-    empty[47] = chance.random_range(1..=4);
+    empty[47] = rng.random_range(1..=4);
 
     let plain = Plain::from_bytes(&empty);
-    let journal = ["DELETE", "WAL"].choose(chance).expect("one");
+    let journal = ["DELETE", "WAL"].choose(rng).unwrap();
     plain.run(&format!(
         "PRAGMA journal_mode = {journal}; CREATE TABLE t (x)"
     ));
-    for _ in 0..chance.random_range(0..5) {
-        plain.run(&random_write(chance));
+    for _ in 0..rng.random_range(0..5) {
+        plain.run(&random_write(rng));
     }
     let mut file = plain.bytes();
     // Randomize the schema cookie, the cache size, the reserved area and the SQLite version.
     for field in [40..44, 50..52, 72..92, 96..100] {
-        chance.fill(&mut file[field]);
+        rng.fill(&mut file[field]);
     }
-    if chance.random_bool(0.3) {
+    if rng.random_bool(0.3) {
         // Simulate the stale page count that old SQLite versions leave in the header. In such a
         // file, the version-valid-for field differs from the change counter.
-        chance.fill(&mut file[28..32]);
+        rng.fill(&mut file[28..32]);
         file[95] ^= 1;
     }
     file
 }
 
-fn random_write(chance: &mut StdRng) -> String {
-    let rows = chance.random_range(1..60);
-    let bytes = chance.random_range(0..1_500);
-    let part = chance.random_range(1..5);
-    match chance.random_range(0..7) {
+fn random_write(rng: &mut StdRng) -> String {
+    let rows = rng.random_range(1..60);
+    let bytes = rng.random_range(0..1_500);
+    let part = rng.random_range(1..5);
+    match rng.random_range(0..7) {
         0 => format!("DELETE FROM t WHERE rowid % {part} = 0"),
         1 => format!("UPDATE t SET x = substr(x, 1, {bytes}) WHERE rowid % {part} = 0"),
         2 => format!(
@@ -264,14 +260,14 @@ fn random_files_are_uploaded_written_and_restored() {
     // Reuse the database, so that each uploaded file replaces a file with different properties.
     let database = TestDatabase::new();
     for seed in 0..seeds {
-        let chance = &mut StdRng::seed_from_u64(seed);
-        let mut file = random_file(chance);
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let mut file = random_file(rng);
         let plain = Plain::from_bytes(&file);
         // The second round uploads the backup that was taken in the first round.
         for _ in 0..2 {
             database.upload(file);
             for _ in 0..3 {
-                let sql = random_write(chance);
+                let sql = random_write(rng);
                 plain.run(&sql);
                 assert_eq!(database.session().execute_all(&sql), Ok(()), "seed {seed}");
             }

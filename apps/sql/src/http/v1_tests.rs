@@ -41,7 +41,7 @@ fn batch_leaves_no_transaction_open() {
     assert_eq!(status, 200);
     assert_eq!(body["result"]["step_results"][2]["affected_row_count"], 1);
     assert_eq!(body["result"]["step_errors"][3]["code"], "SQL_PARSE_ERROR");
-    database.call(&["INSERT INTO t VALUES (2)"]);
+    database.pipeline(&["INSERT INTO t VALUES (2)"]);
     assert_eq!(database.rows(), [1, 2]);
 }
 

@@ -18,7 +18,7 @@ pub struct ExportOptions {
     /// SQLite file to create. Its directory temporarily needs space for all databases
     file: PathBuf,
     #[command(flatten)]
-    moment: RecoveryTargetArgs,
+    recovery_target: RecoveryTargetArgs,
 }
 
 impl ExportOptions {
@@ -29,19 +29,23 @@ impl ExportOptions {
     pub fn run(&self) -> Result<(), Box<dyn Error>> {
         let path = path::absolute(&self.file)?;
         let name = &self.name;
-        let shown = self.file.display();
-        let folder = path.parent().filter(|_| !path.exists());
-        let folder =
-            folder.ok_or_else(|| format!("{shown} already exists; choose a new file name"))?;
-        let archive = self.moment.open(&self.url)?;
+        let display = self.file.display();
+        let dir = path.parent().filter(|_| !path.exists());
+        let dir = dir.ok_or_else(|| format!("{display} already exists; choose a new file name"))?;
+        let archive = self.recovery_target.open(&self.url)?;
         apps_common::init_logging();
-        let scratch = WorkDir::temporary(folder)?;
-        let past = ArchivedDatabase::fetch(&archive, name, self.moment.moment(), scratch.path())?;
-        past.file.as_file().sync_all()?;
-        past.file.persist_noclobber(&path)?;
+        let scratch = WorkDir::temporary(dir)?;
+        let database = ArchivedDatabase::fetch(
+            &archive,
+            name,
+            self.recovery_target.moment(),
+            scratch.path(),
+        )?;
+        database.file.as_file().sync_all()?;
+        database.file.persist_noclobber(&path)?;
         println!(
-            "exported database `{name}` to {shown}, as of {}",
-            past.moment
+            "exported database `{name}` to {display}, as of {}",
+            database.point_in_time
         );
         Ok(())
     }

@@ -31,7 +31,7 @@ pub struct ArchivedDatabase {
     /// The content, as a plain SQLite file.
     pub file: NamedTempFile,
     /// The point in time, formatted for display.
-    pub moment: String,
+    pub point_in_time: String,
 }
 
 impl ArchivedDatabase {
@@ -39,19 +39,19 @@ impl ArchivedDatabase {
     /// `name` in `dir`.
     ///
     /// # Errors
-    /// Returns an error if the archive has no intact copy of the database at `moment`, or an object
+    /// Returns an error if the archive has no intact copy of the database at `target`, or an object
     /// store or file operation fails.
     pub fn fetch(
         archive: &Archive,
         name: &str,
-        moment: RecoveryTarget<Machine>,
+        target: RecoveryTarget<Machine>,
         dir: &Path,
     ) -> Result<Self, Box<dyn Error>> {
         let check_one = |machine: &Machine| match find(machine, name) {
             Some(record) => check(machine, name, &record),
             None => Ok(()),
         };
-        let replayed = ReplayedState::new(archive, moment, dir, check_one)?;
+        let replayed = ReplayedState::new(archive, target, dir, check_one)?;
         let machine = replayed.past.machine();
         let missing = || {
             format!(
@@ -64,7 +64,7 @@ impl ArchivedDatabase {
         copy(&view(machine, name, &record)?, &file)?;
         Ok(Self {
             file,
-            moment: replayed.to_string(),
+            point_in_time: replayed.to_string(),
         })
     }
 }

@@ -21,7 +21,7 @@ use crate::state::catalog::{DEFAULT, NewSettings};
 use crate::state::command::{Action, Command};
 use crate::state::machine::Machine;
 use crate::state::snapshot::{Inventory, Snapshot};
-use crate::state::tests::Replica;
+use crate::state::tests::TestReplica;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -29,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// files. A paused snapshot passes a channel sender to the test, and resumes when the test drops
 /// that sender.
 struct PausingMachine {
-    files: Arc<Mutex<Replica>>,
+    files: Arc<Mutex<TestReplica>>,
     paused: mpsc::Sender<mpsc::Sender<()>>,
     /// The snapshot of the initial state is not paused.
     has_initial_state: bool,
@@ -56,9 +56,9 @@ impl RawStateMachine for PausingMachine {
         }
         let waiting = self.paused.clone();
         snapshot.inventory = Box::new(move || {
-            let (hold, held) = mpsc::channel();
-            drop(waiting.send(hold));
-            held.recv().expect_err("sender should only be dropped");
+            let (resume, resumed) = mpsc::channel();
+            drop(waiting.send(resume));
+            resumed.recv().expect_err("sender should only be dropped");
             Inventory::new()
         });
         Ok(snapshot)
@@ -84,12 +84,12 @@ impl Restorable for PausingMachine {
 
 /// A single-replica cluster that always has one paused snapshot.
 struct TestCluster {
-    hold: Option<mpsc::Sender<()>>,
+    resume: Option<mpsc::Sender<()>>,
     waiting: mpsc::Receiver<mpsc::Sender<()>>,
     archiver: Option<Archiver<PausingMachine>>,
     archive: Archive,
     replica: littleraft::Replica<PausingMachine>,
-    files: Arc<Mutex<Replica>>,
+    files: Arc<Mutex<TestReplica>>,
     dir: TempDir,
 }
 
@@ -97,7 +97,7 @@ impl TestCluster {
     /// Creates a cluster whose default database has the row `old`, and pauses the first snapshot.
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("temp dir should be created");
-        let files = Arc::new(Mutex::new(Replica::new()));
+        let files = Arc::new(Mutex::new(TestReplica::new()));
         let (sender, waiting) = mpsc::channel();
         let shared = Arc::clone(&files);
         let factory = move || PausingMachine {
@@ -112,7 +112,7 @@ impl TestCluster {
         );
         let archive = Archive::open(&format!("{}/archive", dir.path().display()));
         let mut cluster = Self {
-            hold: None,
+            resume: None,
             waiting,
             archiver: None,
             archive: archive.expect("archive should open"),
@@ -134,8 +134,8 @@ impl TestCluster {
     /// Resumes the paused snapshot and waits for the next snapshot, which starts only after the
     /// resumed snapshot has been archived.
     fn finish_snapshot(&mut self) {
-        self.hold = None;
-        self.hold = Some(
+        self.resume = None;
+        self.resume = Some(
             self.waiting
                 .recv_timeout(TIMEOUT)
                 .expect("next snapshot should start"),
@@ -158,9 +158,9 @@ impl TestCluster {
     }
 
     fn try_row(&self, name: &str) -> Result<String, Box<dyn Error>> {
-        let past =
+        let database =
             ArchivedDatabase::fetch(&self.archive, name, RecoveryTarget::Newest, self.dir.path())?;
-        let file = rusqlite::Connection::open(past.file.path())?;
+        let file = rusqlite::Connection::open(database.file.path())?;
         Ok(file.query_row("SELECT x FROM t", [], |row| row.get(0))?)
     }
 
@@ -195,7 +195,7 @@ fn omitted_database_is_replayed_from_the_previous_snapshot() {
     cluster.finish_snapshot();
     cluster.write("UPDATE t SET x = 'new'");
     let stored = cluster.files.lock().database(DEFAULT).stored();
-    drop(stored.watch::<()>(Err(PagesError::corrupt("injected corruption"))));
+    drop(stored.detect_corruption::<()>(Err(PagesError::corrupt("injected corruption"))));
     cluster.finish_snapshot();
     assert_eq!(cluster.row(DEFAULT).as_deref(), Ok("new"));
 }
@@ -214,9 +214,9 @@ fn corrupt_database_is_rejected_until_the_next_snapshot() {
     let view = database.open().and_then(View::open).unwrap();
     view.write_to(&mut copy).unwrap();
     let stored = database.stored();
-    drop(stored.watch::<()>(Err(PagesError::corrupt("checksum mismatch"))));
+    drop(stored.detect_corruption::<()>(Err(PagesError::corrupt("checksum mismatch"))));
     cluster.finish_snapshot();
-    let refusals = [
+    let errors = [
         cluster
             .row(DEFAULT)
             .expect_err("database should be corrupt"),
@@ -224,7 +224,7 @@ fn corrupt_database_is_rejected_until_the_next_snapshot() {
             .restore_all(&[])
             .expect_err("database should be corrupt"),
     ];
-    for text in refusals {
+    for text in errors {
         assert!(text.contains("`default` is corrupt"), "{text}");
         assert!(text.contains("after the next snapshot"), "{text}");
     }

@@ -13,7 +13,7 @@ pub const DEFAULT: &str = "default";
 /// The maximum length of a database name, which equals the maximum length of a DNS label.
 const NAME_BYTES_MAX: usize = 63;
 /// The default statement timeout.
-const STATEMENT_MAX: Duration = Duration::from_secs(30);
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The replicated state, excluding page contents.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ pub struct Settings {
     /// The maximum size in bytes.
     pub max_bytes: Option<u64>,
     /// The statement timeout in milliseconds.
-    pub statement_ms_max: Option<u32>,
+    pub statement_timeout_ms: Option<u32>,
     /// The SHA-256 hash of the token that grants access to this database only.
     pub token: Option<[u8; 32]>,
     /// The hash of a second token, which is accepted while clients switch to a new one.
@@ -57,7 +57,7 @@ pub struct Settings {
 #[allow(missing_docs)]
 pub struct NewSettings {
     pub max_bytes: Option<Option<u64>>,
-    pub statement_ms_max: Option<Option<u32>>,
+    pub statement_timeout_ms: Option<Option<u32>>,
     pub token: Option<Option<[u8; 32]>>,
     pub previous_token: Option<Option<[u8; 32]>>,
 }
@@ -118,7 +118,9 @@ impl Settings {
     pub fn with(self, new: NewSettings) -> Self {
         Self {
             max_bytes: new.max_bytes.unwrap_or(self.max_bytes),
-            statement_ms_max: new.statement_ms_max.unwrap_or(self.statement_ms_max),
+            statement_timeout_ms: new
+                .statement_timeout_ms
+                .unwrap_or(self.statement_timeout_ms),
             token: new.token.unwrap_or(self.token),
             // Replacing a token revokes both, unless the same update names the previous one.
             previous_token: (new.previous_token)
@@ -133,9 +135,9 @@ impl Settings {
     }
 
     /// Returns the statement timeout.
-    pub fn statement_max(&self) -> Duration {
-        let own = self.statement_ms_max.map(u64::from);
-        own.map_or(STATEMENT_MAX, Duration::from_millis)
+    pub fn statement_timeout(&self) -> Duration {
+        let millis = self.statement_timeout_ms.map(u64::from);
+        millis.map_or(STATEMENT_TIMEOUT, Duration::from_millis)
     }
 }
 

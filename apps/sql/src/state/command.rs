@@ -104,11 +104,11 @@ impl Command {
             Action::Stage(_, pages) | Action::Change(NewPages { pages, .. }) => &pages[..],
             _ => &[],
         };
-        let answers = self
+        let responses = self
             .receipts
             .iter()
-            .filter_map(|receipt| receipt.answer.as_ref());
-        let payloads = pages.iter().map(|page| &page.content).chain(answers);
+            .filter_map(|receipt| receipt.response.as_ref());
+        let payloads = pages.iter().map(|page| &page.content).chain(responses);
         payloads.map(|bytes| bytes.len()).sum()
     }
 }

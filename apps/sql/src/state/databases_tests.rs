@@ -14,7 +14,7 @@ use crate::state::command::{Action, Command};
 use crate::state::machine::FLUSH_EVERY_ACTIVATIONS;
 use crate::state::receipts::{Receipt, ReceiptStatus};
 use crate::state::snapshot::{Inventory, inventory};
-use crate::state::tests::{Replica, small, staged};
+use crate::state::tests::{TestReplica, staged, unstaged};
 
 const TABLE: &str = "CREATE TABLE t (x); INSERT INTO t VALUES ('the first row')";
 
@@ -33,12 +33,12 @@ fn insert(rows: u32) -> String {
 }
 
 /// A leader and its log.
-struct Leader(Replica, Vec<Action>);
+struct Leader(TestReplica, Vec<Action>);
 
 impl Leader {
     /// Creates a leader with these databases, each of which has the table `t`.
     fn with(names: &[&str]) -> Self {
-        let mut leader = Self(Replica::new(), Vec::new());
+        let mut leader = Self(TestReplica::new(), Vec::new());
         for name in names {
             leader.apply(create(name));
             leader.write(name, TABLE);
@@ -56,7 +56,7 @@ impl Leader {
     }
 
     /// Applies the entries that a replica is missing.
-    fn feed(&self, mut replica: Replica) -> Replica {
+    fn feed(&self, mut replica: TestReplica) -> TestReplica {
         for action in &self.1[replica.index as usize..] {
             assert!(replica.apply(action));
         }
@@ -65,13 +65,13 @@ impl Leader {
 
     /// Returns an unread snapshot at the current index.
     fn snapshot(&self, recipient: Inventory) -> (u64, impl Snapshot + use<>) {
-        let send_request = Box::new(move |_| recipient.clone());
+        let query_inventory = Box::new(move |_| recipient.clone());
         assert!(
             self.0
                 .machine
                 .local
                 .request_inventory
-                .set(send_request)
+                .set(query_inventory)
                 .is_ok()
         );
         (
@@ -85,13 +85,13 @@ impl Leader {
 }
 
 /// Transfers a snapshot and returns its size in bytes.
-fn send((index, mut snapshot): (u64, impl Snapshot), to: &mut Replica) -> io::Result<usize> {
+fn send((index, mut snapshot): (u64, impl Snapshot), to: &mut TestReplica) -> io::Result<usize> {
     let mut bytes = Vec::new();
     snapshot.write_to(&mut bytes)?;
     install(index, &bytes, to).map(|()| bytes.len())
 }
 
-fn install(index: u64, mut bytes: &[u8], to: &mut Replica) -> io::Result<()> {
+fn install(index: u64, mut bytes: &[u8], to: &mut TestReplica) -> io::Result<()> {
     let position = LogId::new(index, 1);
     let stager = to.machine.stager();
     let head = stager
@@ -104,12 +104,12 @@ fn install(index: u64, mut bytes: &[u8], to: &mut Replica) -> io::Result<()> {
 
 fn corrupt_row(path: &Path) {
     let mut bytes = fs::read(path).expect("file should exist");
-    let at = bytes.windows(9).position(|window| window == b"first row");
-    bytes[at.expect("file should contain the row")] ^= 1;
+    let offset = bytes.windows(9).position(|window| window == b"first row");
+    bytes[offset.expect("file should contain the row")] ^= 1;
     fs::write(path, bytes).expect("file should be writable");
 }
 
-fn copy_of(replica: &Replica, name: &str, for_replica: &Replica) -> NewFile {
+fn copy_of(replica: &TestReplica, name: &str, for_replica: &TestReplica) -> NewFile {
     let view = View::open(replica.file(name));
     let mut bytes = Vec::new();
     view.expect("view should open")
@@ -119,7 +119,7 @@ fn copy_of(replica: &Replica, name: &str, for_replica: &Replica) -> NewFile {
         .expect("database should be intact")
 }
 
-fn files(replica: &Replica) -> usize {
+fn files(replica: &TestReplica) -> usize {
     fs::read_dir(replica.dir.path().join("databases"))
         .expect("directory should exist")
         .count()
@@ -129,11 +129,11 @@ fn files(replica: &Replica) -> usize {
 fn late_change_does_not_affect_a_recreated_database() {
     let mut leader = Leader::with(&[]);
     leader.apply(create("a"));
-    let late = leader.0.write_to("a", TABLE);
+    let delayed = leader.0.write_to("a", TABLE);
     assert!(!leader.0.apply(&create("a")) && !leader.0.apply(&create("../a")));
     leader.apply(Action::Delete("a".to_owned()));
     leader.apply(create("a"));
-    assert!(!leader.0.apply(&late));
+    assert!(!leader.0.apply(&delayed));
     assert!(leader.0.dump_of("a").is_empty());
 }
 
@@ -143,7 +143,7 @@ fn deletion_removes_only_that_database_file() {
     leader.apply(Action::Delete("a".to_owned()));
     leader.apply(create("c"));
     leader.write("c", TABLE);
-    let replica = leader.feed(Replica::new()).restart(|_| {});
+    let replica = leader.feed(TestReplica::new()).restart(|_| {});
     assert_eq!((replica.index, files(&replica)), (5, 2));
     assert_eq!(leader.feed(replica).dump_of("c"), leader.0.dump_of("c"));
 }
@@ -164,7 +164,7 @@ fn fork_has_the_source_state_at_its_entry() {
     leader.write("a", "DELETE FROM t");
     // The follower has not prepared a copy in advance. After the follower restarts, its source
     // database is ahead of the fork entry.
-    let follower = leader.feed(leader.feed(Replica::new()).restart(|_| {}));
+    let follower = leader.feed(leader.feed(TestReplica::new()).restart(|_| {}));
     assert!(leader.0.dump_of("b") == expected && follower.dump_of("b") == expected);
 
     leader.write("b", "CREATE TABLE u (x)");
@@ -176,7 +176,7 @@ fn fork_has_the_source_state_at_its_entry() {
 #[test]
 fn corrupt_database_is_isolated_and_repaired_under_writes() {
     let mut leader = Leader::with(&["a", "b"]);
-    let follower = leader.feed(Replica::new());
+    let follower = leader.feed(TestReplica::new());
     let path = follower.path("a");
     let follower = follower.restart(|_| corrupt_row(&path));
     for name in ["a", "b"] {
@@ -247,7 +247,7 @@ fn leader_does_not_propose_a_corrupt_page() {
 fn snapshot_omits_databases_that_the_recipient_has() {
     let mut leader = Leader::with(&["large", "changed", "deleted"]);
     leader.write("large", &insert(100));
-    let mut follower = leader.feed(Replica::new());
+    let mut follower = leader.feed(TestReplica::new());
     leader.write("changed", &insert(1));
     leader.apply(Action::Delete("deleted".to_owned()));
     leader.apply(fork("changed", "new"));
@@ -266,7 +266,7 @@ fn snapshot_omits_databases_that_the_recipient_has() {
 fn snapshot_that_omits_a_needed_database_is_rejected() {
     let leader = Leader::with(&["a"]);
     let snapshot = leader.snapshot(inventory(&leader.0.machine.shared.databases));
-    assert!(send(snapshot, &mut Replica::new()).is_err());
+    assert!(send(snapshot, &mut TestReplica::new()).is_err());
 }
 
 #[test]
@@ -280,7 +280,7 @@ fn log_applies_after_a_snapshot_with_newer_or_deleted_files() {
     leader.write("a", &insert(2));
     leader.apply(fork("b", "c"));
     leader.apply(Action::Delete("b".to_owned()));
-    let mut follower = Replica::new();
+    let mut follower = TestReplica::new();
     send(snapshot, &mut follower).expect("transfer should succeed");
     leader.write("a", &insert(2));
     let follower = leader.feed(follower.restart(|_| {}));
@@ -292,48 +292,48 @@ fn log_applies_after_a_snapshot_with_newer_or_deleted_files() {
 #[test]
 fn corrupt_snapshot_changes_nothing() {
     let leader = Leader::with(&["a"]);
-    let mut follower = Replica::new();
+    let mut follower = TestReplica::new();
     let mut bytes = Vec::new();
     let (index, mut snapshot) = leader.snapshot(Inventory::new());
     snapshot
         .write_to(&mut bytes)
         .expect("snapshot should be written");
-    let at = bytes.len() - 2;
-    bytes[at] ^= 1;
+    let offset = bytes.len() - 2;
+    bytes[offset] ^= 1;
     assert!(install(index, &bytes, &mut follower).is_err());
     assert_eq!(files(&follower), 0);
 }
 
 #[test]
 fn receipt_is_recorded_only_if_its_change_applies() {
-    let mut replica = Replica::new();
+    let mut replica = TestReplica::new();
     let local = replica.machine.local.clone();
-    let calls = [(); 3].map(|()| local.receipts.expect());
-    let action = small(replica.write(TABLE));
-    for awaited in &calls[..2] {
-        let call = awaited.call;
-        let answer = Some("done".into());
+    let guards = [(); 3].map(|()| local.receipts.register());
+    let action = unstaged(replica.write(TABLE));
+    for guard in &guards[..2] {
+        let request_id = guard.request_id;
+        let response = Some("done".into());
         let action = action.clone();
-        let receipts = vec![Receipt { call, answer }];
+        let receipts = vec![Receipt {
+            request_id,
+            response,
+        }];
         replica.apply_command(Command { action, receipts });
     }
-    assert_eq!(
-        calls[0].found(),
-        ReceiptStatus::SharedResponse("done".into())
-    );
-    assert_eq!(calls[1].found(), ReceiptStatus::Nothing);
+    assert_eq!(guards[0].status(), ReceiptStatus::Committed("done".into()));
+    assert_eq!(guards[1].status(), ReceiptStatus::NotCommitted);
     // A snapshot does not include the receipts of the entries that it replaces.
     send(
         Leader::with(&["a"]).snapshot(Inventory::new()),
         &mut replica,
     )
     .expect("transfer should succeed");
-    assert_eq!(calls[2].found(), ReceiptStatus::NoAnswer);
+    assert_eq!(guards[2].status(), ReceiptStatus::Unknown);
 }
 
 #[test]
 fn file_is_created_with_its_database() {
-    let mut replica = Replica::new();
+    let mut replica = TestReplica::new();
     assert!(replica.apply(&create("a")));
     assert!(replica.path("a").exists());
 }
@@ -342,7 +342,7 @@ fn file_is_created_with_its_database() {
 fn unsynced_new_file_is_rebuilt_from_the_log() {
     let leader = Leader::with(&["a"]);
     for length in [0, PAGE_BYTES] {
-        let replica = leader.feed(Replica::new());
+        let replica = leader.feed(TestReplica::new());
         let path = replica.path("a");
         let replica = replica.restart(|_| fs::write(path, vec![0; length]).unwrap());
         assert_eq!(leader.feed(replica).dump_of("a"), leader.0.dump_of("a"));

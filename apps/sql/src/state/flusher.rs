@@ -58,8 +58,10 @@ impl Checkpoint {
         let intact = bytes.split_last_chunk().filter(is_intact);
         let (rest, _) =
             intact.ok_or_else(|| PagesError::corrupt("the file `catalog` is corrupt"))?;
-        let foreign = "the file `catalog` was written by another version; run that version";
-        let rest = rest.strip_prefix(FORMAT).ok_or(io::Error::other(foreign))?;
+        let other_version = "the file `catalog` was written by another version; run that version";
+        let rest = rest
+            .strip_prefix(FORMAT)
+            .ok_or(io::Error::other(other_version))?;
         Ok(Some(postcard::from_bytes(rest).map_err(io::Error::other)?))
     }
 
@@ -111,10 +113,10 @@ impl Flusher {
             failure: None,
         };
         let shared = Arc::new((Mutex::new(shared), Condvar::new()));
-        let folder = File::open(databases.directory())?;
-        let own = Arc::clone(&shared);
+        let dir = File::open(databases.directory())?;
+        let thread_shared = Arc::clone(&shared);
         let thread = thread::Builder::new().name("sql-flush".into());
-        let thread = Some(thread.spawn(move || run(&own, &folder, &databases))?);
+        let thread = Some(thread.spawn(move || run(&thread_shared, &dir, &databases))?);
         Ok(Self { shared, thread })
     }
 
@@ -148,7 +150,7 @@ impl Drop for Flusher {
     }
 }
 
-fn run((shared, changed): &(Mutex<Shared>, Condvar), folder: &File, databases: &Databases) {
+fn run((shared, changed): &(Mutex<Shared>, Condvar), dir: &File, databases: &Databases) {
     while shared.lock().failure.is_none() {
         let mut state = shared.lock();
         changed.wait_while(&mut state, |state| state.next.is_none() && !state.is_closed);
@@ -156,7 +158,7 @@ fn run((shared, changed): &(Mutex<Shared>, Condvar), folder: &File, databases: &
             return;
         };
         drop(state);
-        match flush(&job, folder, databases) {
+        match flush(&job, dir, databases) {
             Ok(true) => shared.lock().durable = job.0.last_persisted(),
             Ok(false) => {
                 let mut state = shared.lock();
@@ -173,22 +175,22 @@ fn run((shared, changed): &(Mutex<Shared>, Condvar), folder: &File, databases: &
 /// Syncs the databases and writes the catalog. Returns `false` if there is no disk space for the
 /// catalog. Retrying is safe in that case, because each attempt writes a new file, and the log
 /// retains the entries in the meantime.
-fn flush((state, obsolete): &Job, folder: &File, databases: &Databases) -> io::Result<bool> {
+fn flush((state, obsolete): &Job, dir: &File, databases: &Databases) -> io::Result<bool> {
     use ErrorKind::{QuotaExceeded, StorageFull};
-    sync_databases(databases, folder)?;
+    sync_databases(databases, dir)?;
     match state.write(databases.directory()) {
         Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => return Ok(false),
         written => written?,
     }
     // Now that the catalog is durable, the files of deleted databases are no longer needed after a
     // restart. Databases with higher IDs were created by later entries, so they are kept.
-    let kept: HashSet<u64> = state
+    let live_ids: HashSet<u64> = state
         .catalog
         .databases
         .values()
         .map(|record| record.id)
         .collect();
-    databases.remove(|id| id <= state.position.0 && !kept.contains(&id));
+    databases.remove(|id| id <= state.position.0 && !live_ids.contains(&id));
     for path in obsolete {
         match fs::remove_file(path) {
             // The previous sync may already have removed the file.

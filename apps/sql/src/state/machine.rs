@@ -27,14 +27,16 @@ use crate::state::receipts::Receipts;
 use crate::state::snapshot::{Inventory, Receiver, Snapshot, SnapshotHeader};
 use crate::state::staged::{Progress, StagedPages};
 
-/// The number of entries, or of payload bytes, after which the state is synced.
-const FLUSH_EVERY: (u64, usize) = (5_000, 64 << 20);
+/// The number of entries after which the state is synced.
+const FLUSH_EVERY_ENTRIES: u64 = 5_000;
+/// The number of payload bytes after which the state is synced.
+const FLUSH_EVERY_BYTES: usize = 64 << 20;
 /// The number of newly opened files after which the state is synced. A restart opens each database
 /// that the unsynced entries refer to, which takes much longer than replaying an entry.
 pub const FLUSH_EVERY_ACTIVATIONS: u64 = 128;
 /// Staged pages are discarded if no further pages of the same change arrive for this long (ten
 /// minutes, in nanoseconds).
-const STAGED_FOR: u64 = 600_000_000_000;
+const STAGING_TIMEOUT: u64 = 600_000_000_000;
 
 /// The parts of the state machine that request handlers read.
 pub struct Shared {
@@ -110,7 +112,7 @@ impl Machine {
                 found.stored().index.store(index, Ordering::SeqCst);
             }
         }
-        expect_all(&databases, &flushed.catalog);
+        set_expected_stamps(&databases, &flushed.catalog);
         Ok(Self {
             local: Arc::default(),
             staged: StagedPages::open(directory, flushed.staged)?,
@@ -148,8 +150,8 @@ impl Machine {
     }
 
     fn stage(&mut self, time: u64, progress: Progress, pages: &[Page]) -> io::Result<Outcome> {
-        let is_wrong = |page: &Page| page.check().is_err();
-        if progress.change == 0 || pages.is_empty() || pages.iter().any(is_wrong) {
+        let is_invalid = |page: &Page| page.check().is_err();
+        if progress.change == 0 || pages.is_empty() || pages.iter().any(is_invalid) {
             return Ok(Outcome::Invalid("invalid staged pages"));
         }
         self.staged.add(progress, pages)?;
@@ -157,7 +159,7 @@ impl Machine {
         Ok(Outcome::Applied)
     }
 
-    fn forget_staged(&mut self) {
+    fn discard_staged(&mut self) {
         self.is_flush_due |= self.staged.progress != Progress::default();
         self.staged.clear();
     }
@@ -170,7 +172,7 @@ impl Machine {
             return Ok(Outcome::Conflict);
         }
         let outcome = self.replace(index, change, Some(&self.staged))?;
-        self.forget_staged();
+        self.discard_staged();
         Ok(outcome)
     }
 
@@ -187,8 +189,13 @@ impl Machine {
         if change.base != record.stamp.index {
             return Ok(Outcome::Conflict);
         }
-        let own = || change.pages.iter().cloned().map(Ok);
-        let pages = || staged.into_iter().flat_map(StagedPages::pages).chain(own());
+        let unstaged = || change.pages.iter().cloned().map(Ok);
+        let pages = || {
+            staged
+                .into_iter()
+                .flat_map(StagedPages::pages)
+                .chain(unstaged())
+        };
         record.count = match count_after(record.count, pages())? {
             Ok(count) => count,
             Err(reason) => return Ok(Outcome::Invalid(reason)),
@@ -278,7 +285,7 @@ impl Machine {
                 .iter()
                 .map(|entry| find(entry).reserve())
                 .collect(),
-            head: SnapshotHeader { catalog, staged },
+            header: SnapshotHeader { catalog, staged },
             staged: self.staged.clone(),
             inventory,
         }
@@ -310,9 +317,11 @@ fn count_after(
     Ok(is_complete.then_some(count).ok_or("a new page is missing"))
 }
 
-fn expect_all(databases: &Databases, catalog: &Catalog) {
+fn set_expected_stamps(databases: &Databases, catalog: &Catalog) {
     for (name, record) in &catalog.databases {
-        databases.get_or_add(record.id, name).expect(record.stamp);
+        databases
+            .get_or_add(record.id, name)
+            .set_expected(record.stamp);
     }
 }
 
@@ -327,12 +336,12 @@ impl RawStateMachine for Machine {
     fn apply(&mut self, command: Command, context: &Context) -> io::Result<Outcome> {
         self.unflushed.1 += command.payload_bytes();
         let now = unix_nanos(context.time);
-        if now.saturating_sub(self.shared.catalog.lock().staged_at) > STAGED_FOR {
-            self.forget_staged();
+        if now.saturating_sub(self.shared.catalog.lock().staged_at) > STAGING_TIMEOUT {
+            self.discard_staged();
         }
         let outcome = self.dispatch(context.index, now, command.action)?;
         if outcome == Outcome::Applied {
-            self.local.receipts.note(command.receipts);
+            self.local.receipts.record(command.receipts);
         }
         Ok(outcome)
     }
@@ -357,11 +366,11 @@ impl RawStateMachine for Machine {
     /// Restores only the snapshot header, because the stager has already installed the database
     /// files. If a file has been lost since it was installed, its database is treated as corrupt
     /// and is fetched from another replica.
-    fn restore(&mut self, head: &mut dyn Read) -> io::Result<()> {
-        let head = SnapshotHeader::read(head)?;
-        self.staged = StagedPages::open(self.shared.databases.directory(), head.staged)?;
-        expect_all(&self.shared.databases, &head.catalog);
-        *self.shared.catalog.lock() = head.catalog;
+    fn restore(&mut self, header: &mut dyn Read) -> io::Result<()> {
+        let header = SnapshotHeader::read(header)?;
+        self.staged = StagedPages::open(self.shared.databases.directory(), header.staged)?;
+        set_expected_stamps(&self.shared.databases, &header.catalog);
+        *self.shared.catalog.lock() = header.catalog;
         self.local.receipts.record_gap();
         self.is_flush_due = true;
         Ok(())
@@ -372,10 +381,10 @@ impl DurableStateMachine for Machine {
     fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         let (since, bytes) = self.unflushed;
         let activations = self.shared.databases.activations();
-        let is_much = upto.index >= since + FLUSH_EVERY.0
-            || bytes >= FLUSH_EVERY.1
+        let is_over_threshold = upto.index >= since + FLUSH_EVERY_ENTRIES
+            || bytes >= FLUSH_EVERY_BYTES
             || activations >= self.flushed_activations + FLUSH_EVERY_ACTIVATIONS;
-        if is_much || self.is_flush_due {
+        if is_over_threshold || self.is_flush_due {
             let state = Checkpoint {
                 position: (upto.index, upto.term),
                 library: library.0.to_vec(),
@@ -405,12 +414,12 @@ impl DurableStateMachine for Machine {
 
     fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Snapshot> {
         let local = Arc::clone(&self.local);
-        let send_request = move || {
+        let query_inventory = move || {
             local
                 .request_inventory
                 .get()
-                .map(|send_request| send_request(recipient))
+                .map(|query_inventory| query_inventory(recipient))
         };
-        Ok(self.snapshot_with(Box::new(move || send_request().unwrap_or_default())))
+        Ok(self.snapshot_with(Box::new(move || query_inventory().unwrap_or_default())))
     }
 }

@@ -16,20 +16,20 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Receipt {
     /// The request ID.
-    pub call: u128,
+    pub request_id: u128,
     /// The response, unless it is too large or was incomplete at commit time.
-    pub answer: Option<Bytes>,
+    pub response: Option<Bytes>,
 }
 
 /// The outcome of a request according to the entries applied so far.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReceiptStatus {
     /// The request has committed nothing so far.
-    Nothing,
+    NotCommitted,
     /// The request was committed with this response.
-    SharedResponse(Bytes),
+    Committed(Bytes),
     /// The request may have committed changes, but its response is unavailable.
-    NoAnswer,
+    Unknown,
 }
 
 /// The forwarded requests for which this replica is waiting.
@@ -40,26 +40,31 @@ pub struct Receipts(Mutex<HashMap<u128, ReceiptStatus>>);
 pub struct ReceiptGuard<'a> {
     receipts: &'a Receipts,
     /// The request ID.
-    pub call: u128,
+    pub request_id: u128,
 }
 
 impl Receipts {
     /// Registers a new request.
-    pub fn expect(&self) -> ReceiptGuard<'_> {
+    pub fn register(&self) -> ReceiptGuard<'_> {
         let receipts = self;
-        let call = rand::random();
-        self.0.lock().insert(call, ReceiptStatus::Nothing);
-        ReceiptGuard { receipts, call }
+        let request_id = rand::random();
+        self.0
+            .lock()
+            .insert(request_id, ReceiptStatus::NotCommitted);
+        ReceiptGuard {
+            receipts,
+            request_id,
+        }
     }
 
     /// Records the receipts of a command that took effect.
-    pub fn note(&self, receipts: Vec<Receipt>) {
-        let mut awaited = self.0.lock();
+    pub fn record(&self, receipts: Vec<Receipt>) {
+        let mut statuses = self.0.lock();
         for receipt in receipts {
-            if let Some(found) = awaited.get_mut(&receipt.call) {
-                *found = receipt
-                    .answer
-                    .map_or(ReceiptStatus::NoAnswer, ReceiptStatus::SharedResponse);
+            if let Some(status) = statuses.get_mut(&receipt.request_id) {
+                *status = receipt
+                    .response
+                    .map_or(ReceiptStatus::Unknown, ReceiptStatus::Committed);
             }
         }
     }
@@ -67,23 +72,23 @@ impl Receipts {
     /// Records that a snapshot has replaced log entries. Those entries may have contained the
     /// receipt of any pending request.
     pub fn record_gap(&self) {
-        let mut awaited = self.0.lock();
-        let open = awaited
+        let mut statuses = self.0.lock();
+        let pending = statuses
             .values_mut()
-            .filter(|found| **found == ReceiptStatus::Nothing);
-        open.for_each(|found| *found = ReceiptStatus::NoAnswer);
+            .filter(|status| **status == ReceiptStatus::NotCommitted);
+        pending.for_each(|status| *status = ReceiptStatus::Unknown);
     }
 }
 
 impl ReceiptGuard<'_> {
     /// Returns the request's outcome according to the entries applied so far.
-    pub fn found(&self) -> ReceiptStatus {
-        self.receipts.0.lock()[&self.call].clone()
+    pub fn status(&self) -> ReceiptStatus {
+        self.receipts.0.lock()[&self.request_id].clone()
     }
 }
 
 impl Drop for ReceiptGuard<'_> {
     fn drop(&mut self) {
-        self.receipts.0.lock().remove(&self.call);
+        self.receipts.0.lock().remove(&self.request_id);
     }
 }

@@ -36,11 +36,11 @@ impl Recoverable for Machine {
 mod tests {
     use super::*;
     use crate::state::catalog::DEFAULT;
-    use crate::state::tests::Replica;
+    use crate::state::tests::TestReplica;
 
     #[test]
     fn file_ahead_of_the_log_prevents_recovery() {
-        let mut replica = Replica::new();
+        let mut replica = TestReplica::new();
         assert!(replica.apply(&replica.write_to(DEFAULT, "CREATE TABLE t (x)")));
         drop(replica.machine);
         let recovery = Recovery::accept_data_loss();

@@ -29,8 +29,8 @@ pub type Inventory = HashMap<u64, u64>;
 
 /// The tags that describe how a database is transferred. One tag is written for each database in
 /// the catalog.
-const LEFT_OUT: u8 = 0;
-const FOLLOWS: u8 = 1;
+const OMITTED: u8 = 0;
+const INCLUDED: u8 = 1;
 /// The sender's copy of this database is corrupt. The recipient fetches the database from another
 /// replica, so that one corrupt database does not block all snapshots.
 const CORRUPT: u8 = 2;
@@ -56,9 +56,9 @@ impl SnapshotHeader {
         from.read_exact(&mut length)?;
         let length = u64::from_le_bytes(length);
         from.take(length).read_to_end(&mut bytes)?;
-        let head: Self = postcard::from_bytes(&bytes).map_err(io::Error::other)?;
-        if head.catalog.databases.keys().all(|name| is_name(name)) {
-            Ok(head)
+        let header: Self = postcard::from_bytes(&bytes).map_err(io::Error::other)?;
+        if header.catalog.databases.keys().all(|name| is_name(name)) {
+            Ok(header)
         } else {
             Err(io::Error::other("invalid database name in snapshot"))
         }
@@ -73,7 +73,7 @@ impl SnapshotHeader {
 /// A snapshot that is about to be sent.
 pub struct Snapshot {
     /// The header.
-    pub head: SnapshotHeader,
+    pub header: SnapshotHeader,
     /// The staged pages.
     pub staged: StagedPages,
     /// The databases in catalog order. Their files are kept even if the databases are deleted while
@@ -86,21 +86,21 @@ pub struct Snapshot {
 impl littleraft::raw::Snapshot for Snapshot {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         let inventory = (self.inventory)();
-        out.write_all(&self.head.to_bytes())?;
+        out.write_all(&self.header.to_bytes())?;
         self.staged.write_to(out)?;
-        let records = self.head.catalog.databases.values();
+        let records = self.header.catalog.databases.values();
         if records.len() != self.databases.len() {
             return Err(io::Error::other("the snapshot has already been written"));
         }
         for (record, database) in records.zip(self.databases.drain(..)) {
             if is_sufficient(inventory.get(&record.id).copied(), record) {
-                out.write_all(&[LEFT_OUT])?;
+                out.write_all(&[OMITTED])?;
                 continue;
             }
             match database.into_view() {
                 Err(PagesError::Corrupt(_)) => out.write_all(&[CORRUPT])?,
                 view => {
-                    out.write_all(&[FOLLOWS])?;
+                    out.write_all(&[INCLUDED])?;
                     view.map_err(io::Error::other)?.write_to(out)?;
                 }
             }
@@ -126,16 +126,16 @@ pub struct Receiver(pub Arc<Databases>);
 impl Stager for Receiver {
     fn stage(&self, _: LogId, snapshot: &mut dyn Read) -> io::Result<Vec<u8>> {
         let directory = self.0.directory();
-        let folder = File::open(directory)?;
-        let head = SnapshotHeader::read(snapshot)?;
-        StagedPages::receive(directory, head.staged, snapshot)?;
-        for (name, record) in &head.catalog.databases {
+        let dir = File::open(directory)?;
+        let header = SnapshotHeader::read(snapshot)?;
+        StagedPages::receive(directory, header.staged, snapshot)?;
+        for (name, record) in &header.catalog.databases {
             self.receive(&self.0.get_or_add(record.id, name), record, snapshot)?;
         }
         // Also sync the local files that the snapshot omitted, because their changes can no longer
         // be replayed from the log once the snapshot is installed.
-        sync_databases(&self.0, &folder)?;
-        Ok(head.to_bytes())
+        sync_databases(&self.0, &dir)?;
+        Ok(header.to_bytes())
     }
 }
 
@@ -144,8 +144,8 @@ impl Receiver {
         let mut kind = [0];
         from.read_exact(&mut kind)?;
         match kind[0] {
-            LEFT_OUT => {}
-            FOLLOWS => {
+            OMITTED => {}
+            INCLUDED => {
                 let new = NewFile::receive(self.0.directory(), from)?;
                 database.install(new).map_err(io::Error::other)?;
             }

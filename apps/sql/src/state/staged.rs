@@ -87,9 +87,9 @@ impl StagedPages {
     /// Iterates over the staged pages.
     pub fn pages(&self) -> impl Iterator<Item = Result<Page, PagesError>> + '_ {
         self.file.iter().flat_map(|file| {
-            (0..u64::from(self.progress.pages)).map(move |at| {
+            (0..u64::from(self.progress.pages)).map(move |index| {
                 let mut record = vec![0; RECORD_BYTES];
-                file.read_exact_at(&mut record, at * RECORD_BYTES as u64)?;
+                file.read_exact_at(&mut record, index * RECORD_BYTES as u64)?;
                 page(&record)
             })
         })

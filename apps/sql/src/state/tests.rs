@@ -29,13 +29,13 @@ use crate::statements::client::Client;
 use crate::statements::temp_files::TempBudget;
 
 /// A state machine and its directory. Methods without a `name` parameter use the default database.
-pub struct Replica {
+pub struct TestReplica {
     pub machine: Machine,
     pub dir: TempDir,
     pub index: u64,
 }
 
-impl Replica {
+impl TestReplica {
     pub fn new() -> Self {
         Self::open(tempfile::tempdir().expect("temp dir should be created"))
     }
@@ -58,10 +58,10 @@ impl Replica {
         let outcome = self.try_apply(command);
         self.index += 1;
         let position = LogId::new(self.index, 1);
-        let is_made = outcome.expect("command should apply") == Outcome::Applied;
+        let is_applied = outcome.expect("command should apply") == Outcome::Applied;
         let committed = self.machine.commit(position, &LibraryState::default());
         committed.expect("commit should succeed");
-        is_made
+        is_applied
     }
 
     /// Applies an action as the next entry and returns its error.
@@ -105,10 +105,10 @@ impl Replica {
         connection.into_inner()
     }
 
-    fn turn(&self) -> WritePermit {
+    fn permit(&self) -> WritePermit {
         let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
-        let turn = runtime.block_on(Arc::clone(&self.file(DEFAULT).turns).wait());
-        turn.expect("turn should be available")
+        let permit = runtime.block_on(Arc::clone(&self.file(DEFAULT).write_queue).wait());
+        permit.expect("write permit should be available")
     }
 
     fn client(&self) -> Connection {
@@ -150,12 +150,12 @@ impl Replica {
         self.file(name).compare(base, pages)
     }
 
-    /// Stops the replica, calls `meanwhile` with the replica's directory, and restarts the replica
+    /// Stops the replica, calls `while_stopped` with the replica's directory, and restarts the replica
     /// from its last synced state.
-    pub fn restart(self, meanwhile: impl FnOnce(&Path)) -> Self {
+    pub fn restart(self, while_stopped: impl FnOnce(&Path)) -> Self {
         let Self { machine, dir, .. } = self;
         drop(machine);
-        meanwhile(dir.path());
+        while_stopped(dir.path());
         Self::open(dir)
     }
 
@@ -182,7 +182,7 @@ pub fn new_pages(change: Change) -> NewPages {
     }
 }
 
-pub fn small(change: Change) -> Action {
+pub fn unstaged(change: Change) -> Action {
     Action::Change(new_pages(change))
 }
 
@@ -200,7 +200,7 @@ pub fn dump(connection: &Connection) -> Vec<String> {
     let rows = |sql: &str| -> Vec<Vec<Value>> {
         let mut select = connection.prepare(sql).expect(sql);
         let columns = select.column_count();
-        let rows = select.query_map([], |row| (0..columns).map(|at| row.get(at)).collect());
+        let rows = select.query_map([], |row| (0..columns).map(|index| row.get(index)).collect());
         rows.expect(sql).map(|row| row.expect(sql)).collect()
     };
     let tables = rows("SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name");
@@ -238,29 +238,32 @@ const TRANSACTIONS: &[&str] = &[
 
 #[test]
 fn transaction_changes_reach_all_replicas() {
-    let mut here = Replica::new();
-    let mut there = Replica::new();
+    let mut leader = TestReplica::new();
+    let mut follower = TestReplica::new();
     let plain = Connection::open_in_memory().expect("in-memory database should open");
     for statements in TRANSACTIONS {
         plain.execute_batch(statements).expect(statements);
         // A rolled-back transaction leaves pages in the WAL.
-        here.write(
+        leader.write(
             "CREATE TABLE junk AS SELECT * FROM sqlite_schema; CREATE INDEX k ON junk (sql)",
         );
-        let change = small(here.write(statements));
-        assert!(here.apply(&change) && there.apply(&change), "{statements}");
+        let change = unstaged(leader.write(statements));
+        assert!(
+            leader.apply(&change) && follower.apply(&change),
+            "{statements}"
+        );
         let expected = dump(&plain);
-        assert_eq!(here.dump(), expected, "{statements}");
-        assert_eq!(there.dump(), expected, "{statements}");
+        assert_eq!(leader.dump(), expected, "{statements}");
+        assert_eq!(follower.dump(), expected, "{statements}");
     }
-    assert_eq!(here.file(DEFAULT).stamp(), there.file(DEFAULT).stamp());
+    assert_eq!(leader.file(DEFAULT).stamp(), follower.file(DEFAULT).stamp());
 }
 
 #[test]
 fn no_change_is_missed_after_a_wal_restart() {
-    let mut replica = Replica::new();
+    let mut replica = TestReplica::new();
     let tables = "CREATE TABLE a (x UNIQUE); CREATE TABLE b (x REFERENCES a (x) DEFERRABLE INITIALLY DEFERRED)";
-    assert!(replica.apply(&small(replica.write(tables))));
+    assert!(replica.apply(&unstaged(replica.write(tables))));
     // After a full checkpoint, the next transaction restarts the WAL. Because that transaction
     // fails, the following transaction restarts the WAL again.
     let checkpoint = "PRAGMA wal_checkpoint";
@@ -272,18 +275,18 @@ fn no_change_is_missed_after_a_wal_restart() {
         &replica.file(DEFAULT).frames,
     );
     assert!(rejected.is_err(), "{rejected:?}");
-    assert!(replica.apply(&small(replica.write("INSERT INTO a VALUES (1)"))));
+    assert!(replica.apply(&unstaged(replica.write("INSERT INTO a VALUES (1)"))));
     assert!(replica.dump()[0].contains("Integer(1)"));
 }
 
 #[test]
 fn no_change_is_missed_in_a_large_wal() {
-    let mut replica = Replica::new();
+    let mut replica = TestReplica::new();
     // Each block of the WAL index holds 4,096 page numbers.
     let fill = "CREATE TABLE a (x);
          WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 5000) INSERT INTO a SELECT zeroblob(3000) FROM n";
-    assert!(replica.apply(&small(replica.write(fill))));
-    assert!(replica.apply(&small(replica.write("UPDATE a SET x = x'01'"))));
+    assert!(replica.apply(&unstaged(replica.write(fill))));
+    assert!(replica.apply(&unstaged(replica.write("UPDATE a SET x = x'01'"))));
     let counted = "SELECT count(*), sum(x = x'01') FROM a";
     let counted = replica
         .client()
@@ -293,8 +296,8 @@ fn no_change_is_missed_in_a_large_wal() {
 
 #[test]
 fn no_change_is_missed_after_an_external_connection() {
-    let mut replica = Replica::new();
-    let create = small(replica.write("CREATE TABLE a (x)"));
+    let mut replica = TestReplica::new();
+    let create = unstaged(replica.write("CREATE TABLE a (x)"));
     assert!(replica.apply(&create));
     let path = replica.path(DEFAULT);
     let mut replica = replica.restart(|_| {
@@ -303,15 +306,15 @@ fn no_change_is_missed_after_an_external_connection() {
     });
     // The whole log is replayed.
     assert!(replica.apply(&create));
-    assert!(replica.apply(&small(replica.write("INSERT INTO a VALUES (1)"))));
+    assert!(replica.apply(&unstaged(replica.write("INSERT INTO a VALUES (1)"))));
     assert!(replica.dump()[0].contains("Integer(1)"));
 }
 
 #[test]
 fn undetectable_changes_are_not_treated_as_empty() {
-    let mut replica = Replica::new();
-    let other = Replica::new();
-    assert!(replica.apply(&small(
+    let mut replica = TestReplica::new();
+    let other = TestReplica::new();
+    assert!(replica.apply(&unstaged(
         replica.write("CREATE TABLE a (x); INSERT INTO a VALUES (1)")
     )));
     let missed = replica.take(DEFAULT, "UPDATE a SET x = 2", &other.file(DEFAULT).frames);
@@ -322,10 +325,11 @@ fn undetectable_changes_are_not_treated_as_empty() {
 
 #[test]
 fn only_one_of_two_conflicting_changes_applies() {
-    let mut replica = Replica::new();
-    let create = small(replica.write("CREATE TABLE a (x)"));
+    let mut replica = TestReplica::new();
+    let create = unstaged(replica.write("CREATE TABLE a (x)"));
     assert!(replica.apply(&create));
-    let [one, other] = [1, 2].map(|x| small(replica.write(&format!("INSERT INTO a VALUES ({x})"))));
+    let [one, other] =
+        [1, 2].map(|x| unstaged(replica.write(&format!("INSERT INTO a VALUES ({x})"))));
     assert!(replica.apply(&one));
     assert!(!replica.apply(&other));
     // A duplicate is also rejected.
@@ -335,10 +339,10 @@ fn only_one_of_two_conflicting_changes_applies() {
 
 #[test]
 fn apply_rolls_back_a_client_transaction() {
-    let mut replica = Replica::new();
-    let change = small(replica.write("CREATE TABLE a (x)"));
+    let mut replica = TestReplica::new();
+    let change = unstaged(replica.write("CREATE TABLE a (x)"));
     let client = Arc::new(Mutex::new(replica.client()));
-    let turn = replica.turn();
+    let permit = replica.permit();
     let interrupt;
     {
         let client = client.lock();
@@ -347,23 +351,23 @@ fn apply_rolls_back_a_client_transaction() {
             .expect("write transaction should begin");
         interrupt = client.get_interrupt_handle();
     }
-    turn.begin_writing(&client, interrupt);
+    permit.begin_writing(&client, interrupt);
     assert!(replica.apply(&change));
     assert!(client.lock().is_autocommit());
 }
 
 #[test]
 fn preempted_writer_proposes_nothing() {
-    let mut replica = Replica::new();
-    let change = small(replica.write("CREATE TABLE a (x)"));
+    let mut replica = TestReplica::new();
+    let change = unstaged(replica.write("CREATE TABLE a (x)"));
     let client = Arc::new(Mutex::new(replica.client()));
-    let turn = replica.turn();
+    let permit = replica.permit();
     std::thread::scope(|scope| {
         let writes = client.lock();
         writes
             .execute_batch("BEGIN IMMEDIATE")
             .expect("write transaction should begin");
-        turn.begin_writing(&client, writes.get_interrupt_handle());
+        permit.begin_writing(&client, writes.get_interrupt_handle());
         let applied = scope.spawn(|| replica.apply(&change));
         let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
         let ended = writes.query_row(endless, [], |row| row.get::<_, i64>(0));
@@ -373,7 +377,7 @@ fn preempted_writer_proposes_nothing() {
         );
         // Waiting for the change here would deadlock, because the state machine is waiting for this
         // connection.
-        assert!(!turn.end_writing());
+        assert!(!permit.end_writing());
         drop(writes);
         assert!(applied.join().expect("thread should not panic"));
     });
@@ -381,8 +385,8 @@ fn preempted_writer_proposes_nothing() {
 
 #[test]
 fn corrupt_or_missing_catalog_is_reported_as_corruption() {
-    let mut replica = Replica::new();
-    assert!(replica.apply(&small(replica.write("CREATE TABLE a (x)"))));
+    let mut replica = TestReplica::new();
+    assert!(replica.apply(&unstaged(replica.write("CREATE TABLE a (x)"))));
     let directory = replica.dir.path();
     let catalog = replica.dir.path().join("catalog");
     let mut bytes = fs::read(&catalog).expect("file should exist");
@@ -394,13 +398,13 @@ fn corrupt_or_missing_catalog_is_reported_as_corruption() {
 }
 
 /// Returns commands that each differ from a valid change in one way.
-fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Action> {
+fn invalid_commands(replica: &TestReplica, valid: &Change) -> Vec<Action> {
     let page = |number, bytes| Page {
         number,
         content: vec![7; bytes].into(),
     };
     let first = |offset: usize, byte| {
-        let mut content = right.pages[0].content.to_vec();
+        let mut content = valid.pages[0].content.to_vec();
         content[offset] = byte;
         Page {
             number: 1,
@@ -408,14 +412,15 @@ fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Action> {
         }
     };
     let mut commands = Vec::new();
-    let mut wrong = vec![page(1, 10), page(2, 0), page(2, PAGE_BYTES + 1)];
-    wrong.extend([0, 1, 99, u32::MAX].map(|number| page(number, PAGE_BYTES)));
+    let mut invalid_pages = vec![page(1, 10), page(2, 0), page(2, PAGE_BYTES + 1)];
+    invalid_pages.extend([0, 1, 99, u32::MAX].map(|number| page(number, PAGE_BYTES)));
     // Corrupt these header fields: the magic string, page size, versions, payload fractions, page
     // count, schema format, auto_vacuum mode, encoding and stamp.
-    wrong.extend([0, 16, 18, 19, 21, 28, 31, 47, 55, 59, 72].map(|offset| first(offset, 255)));
-    wrong.extend([first(31, 0), first(31, 1)]);
-    for page in wrong {
-        let mut change = right.clone();
+    invalid_pages
+        .extend([0, 16, 18, 19, 21, 28, 31, 47, 55, 59, 72].map(|offset| first(offset, 255)));
+    invalid_pages.extend([first(31, 0), first(31, 1)]);
+    for page in invalid_pages {
+        let mut change = valid.clone();
         change.pages.retain(|other| other.number != page.number);
         change.pages.push(page.clone());
         // Fix the checksum where possible, so that it is not the reason for the rejection.
@@ -424,14 +429,14 @@ fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Action> {
             change.checksum =
                 checksum_with(&replica.client(), pages).expect("pages should be readable");
         }
-        commands.push(small(change));
+        commands.push(unstaged(change));
     }
-    let mut twice = right.clone();
-    twice.pages.push(right.pages[0].clone());
-    commands.push(small(twice));
+    let mut twice = valid.clone();
+    twice.pages.push(valid.pages[0].clone());
+    commands.push(unstaged(twice));
     let stage = |change, pages| Action::Stage(Progress { change, pages: 0 }, pages);
     commands.extend([
-        stage(0, right.pages.clone()),
+        stage(0, valid.pages.clone()),
         stage(1, vec![]),
         stage(1, vec![page(2, 5)]),
     ]);
@@ -440,18 +445,18 @@ fn invalid_commands(replica: &Replica, right: &Change) -> Vec<Action> {
 
 #[test]
 fn invalid_command_is_rejected_before_and_after_restart() {
-    let mut replica = Replica::new();
-    let create = small(replica.write("CREATE TABLE a (x)"));
+    let mut replica = TestReplica::new();
+    let create = unstaged(replica.write("CREATE TABLE a (x)"));
     assert!(replica.apply(&create));
-    let right = replica.write("CREATE TABLE b (x); INSERT INTO a VALUES (1)");
-    let invalid = invalid_commands(&replica, &right);
-    let apply_remaining = |replica: &mut Replica| {
+    let valid = replica.write("CREATE TABLE b (x); INSERT INTO a VALUES (1)");
+    let invalid = invalid_commands(&replica, &valid);
+    let apply_remaining = |replica: &mut TestReplica| {
         let catalog = replica.machine.shared.catalog.lock().clone();
         for (number, command) in invalid.iter().enumerate() {
             assert!(!replica.apply(command), "command {number}");
         }
         assert_eq!(*replica.machine.shared.catalog.lock(), catalog);
-        assert!(replica.apply(&small(right.clone())));
+        assert!(replica.apply(&unstaged(valid.clone())));
         assert_eq!(replica.dump(), ["a: [[Integer(1)]]", "b: []"]);
     };
     apply_remaining(&mut replica);
@@ -462,28 +467,28 @@ fn invalid_command_is_rejected_before_and_after_restart() {
 
 #[test]
 fn unparsable_pages_do_not_stop_a_replica() {
-    let mut replica = Replica::new();
-    let right = replica.write("CREATE TABLE a (x)");
-    let mut garbage = right.clone();
+    let mut replica = TestReplica::new();
+    let valid = replica.write("CREATE TABLE a (x)");
+    let mut garbage = valid.clone();
     let mut first = garbage.pages[0].content.to_vec();
     first[100..].fill(7);
     garbage.pages[0].content = first.into();
     let pages = garbage.pages.iter().cloned().map(Ok);
     garbage.checksum = checksum_with(&replica.client(), pages).expect("pages should be readable");
-    let garbage = small(garbage);
+    let garbage = unstaged(garbage);
     assert!(replica.apply(&garbage));
 
     let mut replica = replica.restart(|_| {});
     assert!(replica.apply(&garbage));
     assert!(replica.database(DEFAULT).open_verified().is_ok());
     // A backup can replace the unparsable pages.
-    assert!(replica.apply(&small(Change { base: 1, ..right })));
+    assert!(replica.apply(&unstaged(Change { base: 1, ..valid })));
     assert_eq!(replica.dump(), ["a: []"]);
 }
 
 #[test]
 fn corrupt_staged_pages_stop_the_replica() {
-    let mut replica = Replica::new();
+    let mut replica = TestReplica::new();
     let [first, last] = staged(replica.write("CREATE TABLE a (x)"));
     assert!(replica.apply(&first));
     let path = replica.dir.path().join("staged-0000000000000001");
@@ -496,7 +501,7 @@ fn corrupt_staged_pages_stop_the_replica() {
 
 #[test]
 fn staged_change_can_be_retried_after_an_io_error() {
-    let mut replica = Replica::new();
+    let mut replica = TestReplica::new();
     let [first, last] = staged(replica.write("CREATE TABLE a (x)"));
     // A directory in place of a file makes the system calls fail.
     let path = replica.dir.path().join("staged-0000000000000001");
@@ -535,8 +540,8 @@ fn failed_read_is_not_corruption() {
 
 #[test]
 fn fork_can_be_retried_after_an_io_error() {
-    let mut replica = Replica::new();
-    let change = small(replica.write("CREATE TABLE a (x)"));
+    let mut replica = TestReplica::new();
+    let change = unstaged(replica.write("CREATE TABLE a (x)"));
     assert!(replica.apply(&change));
     let fork = Action::Fork(DEFAULT.into(), "copy".into(), Default::default());
     let path = replica.dir.path().join("databases/copy.2.1.sqlite");
@@ -553,9 +558,8 @@ fn fork_can_be_retried_after_an_io_error() {
 #[test]
 fn files_are_private() {
     let files = |directory: &Path| {
-        let folders = [directory.to_owned(), directory.join("databases")];
-        let files =
-            folders.map(|folder| fs::read_dir(folder).expect("directory should be readable"));
+        let dirs = [directory.to_owned(), directory.join("databases")];
+        let files = dirs.map(|dir| fs::read_dir(dir).expect("directory should be readable"));
         Vec::from_iter(
             files
                 .into_iter()
@@ -563,7 +567,7 @@ fn files_are_private() {
                 .map(|entry| entry.expect("directory should be readable").path()),
         )
     };
-    let mut replica = Replica::new().restart(|directory| {
+    let mut replica = TestReplica::new().restart(|directory| {
         fs::write(directory.join("upload-unfinished"), "").expect("file should be writable");
     });
     let [first, _] = staged(replica.write("CREATE TABLE a (x)"));
@@ -602,7 +606,7 @@ fn unknown_commands_do_not_decode() {
 /// A replica stops if its digest differs, so a change of this value would break rolling upgrades.
 #[test]
 fn digest_is_stable() {
-    let mut replica = Replica::new();
+    let mut replica = TestReplica::new();
     assert!(replica.apply(&Action::Create("other".into(), Default::default())));
     assert_eq!(replica.machine.digest(), Some(17_410_934_527_264_408_144));
 }

@@ -27,9 +27,10 @@ use crate::statements::tokens::is_vacuum;
 /// The maximum size of a string, blob or row. A larger value would not fit in a request or
 /// response.
 const VALUE_BYTES_MAX: i32 = 64 << 20;
-/// The capacity of a connection's statement cache, and the maximum SQL length of a cached
-/// statement.
-const KEPT: (usize, usize) = (32, 4 << 10);
+/// The capacity of a connection's statement cache.
+const CACHE_CAPACITY: usize = 32;
+/// The maximum SQL length of a cached statement.
+const CACHED_SQL_BYTES_MAX: usize = 4 << 10;
 /// The connection settings that a client can change, with their default values.
 const SETTINGS: &[(&str, i64)] = &[
     ("PRAGMA analysis_limit", 0),
@@ -112,7 +113,7 @@ pub struct Prepared<'a> {
     /// The statement.
     pub statement: StatementHandle<'a>,
     /// The statement's properties.
-    pub seen: StatementInfo,
+    pub info: StatementInfo,
 }
 
 /// Disables or enables writes on a connection. Only the connection that holds the write permit may
@@ -139,9 +140,9 @@ pub fn end_snapshot(connection: &Connection) {
 /// A prepared statement.
 pub enum StatementHandle<'a> {
     /// A statement that is finalized after use.
-    RequestId(Statement<'a>),
+    Uncached(Statement<'a>),
     /// A statement from the connection's cache.
-    Kept(CachedStatement<'a>),
+    Cached(CachedStatement<'a>),
 }
 
 impl<'a> Deref for StatementHandle<'a> {
@@ -149,8 +150,8 @@ impl<'a> Deref for StatementHandle<'a> {
 
     fn deref(&self) -> &Statement<'a> {
         match self {
-            Self::RequestId(statement) => statement,
-            Self::Kept(statement) => statement,
+            Self::Uncached(statement) => statement,
+            Self::Cached(statement) => statement,
         }
     }
 }
@@ -158,8 +159,8 @@ impl<'a> Deref for StatementHandle<'a> {
 impl DerefMut for StatementHandle<'_> {
     fn deref_mut(&mut self) -> &mut Self::Target {
         match self {
-            Self::RequestId(statement) => statement,
-            Self::Kept(statement) => statement,
+            Self::Uncached(statement) => statement,
+            Self::Cached(statement) => statement,
         }
     }
 }
@@ -175,22 +176,22 @@ pub struct Client {
     /// transaction that prevents it from applying an entry.
     pub connection: Arc<Mutex<Connection>>,
     /// The limits and properties of its statements.
-    pub watched: Arc<HookState>,
+    pub hooks: Arc<HookState>,
     /// The values of `changes()` and `last_insert_rowid()`.
     pub counters: Counters,
     opened_at: Instant,
 }
 
 /// The state that the connection's hooks share with its owner.
-pub struct HookState(Mutex<Watch>);
+pub struct HookState(Mutex<State>);
 
-struct Watch {
-    seen: StatementInfo,
+struct State {
+    info: StatementInfo,
     is_client: bool,
     rejects_all: bool,
     temp: TempBudget,
-    statement_max: Duration,
-    until: Instant,
+    statement_timeout: Duration,
+    deadline: Instant,
     caller: Option<Caller>,
     snapshot_started: Instant,
     /// Whether the read snapshot must be released because it keeps an oversized WAL from being
@@ -198,7 +199,7 @@ struct Watch {
     is_aborted: bool,
     /// The properties of previously prepared statements, which are stored because the authorizer
     /// does not run for cached statements. They are valid only until the schema version changes.
-    known: HashMap<String, StatementInfo>,
+    cached_info: HashMap<String, StatementInfo>,
     schema_version: u64,
     /// Whether the schema or a setting may have changed. If so, the connection caches no statements
     /// and is not reused.
@@ -221,32 +222,32 @@ impl Client {
         // The cache for clean pages is only 200 KiB, because there can be over a thousand
         // connections and the OS also caches those pages.
         connection.execute_batch("PRAGMA cache_size = -200; PRAGMA cache_spill = 2000000000")?;
-        connection.set_prepared_statement_cache_capacity(KEPT.0);
+        connection.set_prepared_statement_cache_capacity(CACHE_CAPACITY);
         // Block local commits, because changes take effect only through the Raft log.
         connection.commit_hook(Some(|| true))?;
-        let watched = Arc::new(HookState(Mutex::new(Watch {
-            seen: StatementInfo::default(),
+        let hooks = Arc::new(HookState(Mutex::new(State {
+            info: StatementInfo::default(),
             is_client: false,
             rejects_all: false,
             temp,
-            statement_max: Duration::ZERO,
-            until: Instant::now(),
+            statement_timeout: Duration::ZERO,
+            deadline: Instant::now(),
             caller: None,
             snapshot_started: Instant::now(),
             is_aborted: false,
-            known: HashMap::new(),
+            cached_info: HashMap::new(),
             schema_version,
             is_modified: false,
         })));
-        let authorizer = Arc::clone(&watched);
+        let authorizer = Arc::clone(&hooks);
         connection.authorizer(Some(move |context: AuthContext<'_>| {
             authorizer.0.lock().authorize(context)
         }))?;
-        connection.progress_handler(STEPS, Some(watched.interrupt_check()))?;
+        connection.progress_handler(STEPS, Some(hooks.interrupt_check()))?;
         Ok(Self {
             counters: Counters::install(&connection)?,
             connection: Arc::new(Mutex::new(connection)),
-            watched,
+            hooks,
             opened_at: Instant::now(),
         })
     }
@@ -261,17 +262,20 @@ impl Client {
     pub fn has_default_settings(&self) -> bool {
         let connection = self.connection.lock();
         let read = |sql| connection.query_row(sql, [], |row| row.get(0));
-        let is_modified = self.watched.0.lock().is_modified;
-        !is_modified || SETTINGS.iter().all(|&(sql, usual)| read(sql) == Ok(usual))
+        let is_modified = self.hooks.0.lock().is_modified;
+        !is_modified
+            || SETTINGS
+                .iter()
+                .all(|&(sql, default)| read(sql) == Ok(default))
     }
 }
 
 impl HookState {
-    /// Configures subsequent statements to be interrupted after running for `statement_max`, or
+    /// Configures subsequent statements to be interrupted after running for `statement_timeout`, or
     /// when `caller` disconnects.
-    pub fn set_interrupt(&self, caller: Option<Caller>, statement_max: Duration) {
-        let mut watch = self.0.lock();
-        (watch.caller, watch.statement_max) = (caller, statement_max);
+    pub fn set_interrupt(&self, caller: Option<Caller>, statement_timeout: Duration) {
+        let mut state = self.0.lock();
+        (state.caller, state.statement_timeout) = (caller, statement_timeout);
     }
 
     /// Returns a progress handler that interrupts the client's statements.
@@ -282,16 +286,16 @@ impl HookState {
 
     /// Records that the next statement takes a new snapshot.
     pub fn start_snapshot(&self) {
-        let mut watch = self.0.lock();
-        (watch.snapshot_started, watch.is_aborted) = (Instant::now(), false);
+        let mut state = self.0.lock();
+        (state.snapshot_started, state.is_aborted) = (Instant::now(), false);
     }
 
     /// Interrupts the client's statements if their snapshot is older than `age`. Returns whether
     /// the snapshot is aborted.
     pub fn abort_if_older(&self, age: Duration) -> bool {
-        let mut watch = self.0.lock();
-        watch.is_aborted |= watch.snapshot_started.elapsed() > age;
-        watch.is_aborted
+        let mut state = self.0.lock();
+        state.is_aborted |= state.snapshot_started.elapsed() > age;
+        state.is_aborted
     }
 
     /// Rolls back the transaction if its snapshot was aborted while the connection was in use.
@@ -310,15 +314,19 @@ impl HookState {
     /// Returns whether the connection is at this schema version, and no statement has changed the
     /// schema or a setting.
     pub fn is_unmodified_at(&self, schema_version: u64) -> bool {
-        let watch = self.0.lock();
-        !watch.is_modified && watch.schema_version == schema_version
+        let state = self.0.lock();
+        !state.is_modified && state.schema_version == schema_version
     }
 
     /// Discards the connection's cached schema if it may be outdated. No statement may be running.
     ///
     /// # Errors
     /// Returns an error if a SQLite operation fails.
-    pub fn move_to(&self, connection: &Connection, schema_version: u64) -> rusqlite::Result<()> {
+    pub fn refresh_schema(
+        &self,
+        connection: &Connection,
+        schema_version: u64,
+    ) -> rusqlite::Result<()> {
         if self.is_unmodified_at(schema_version) {
             return Ok(());
         }
@@ -331,10 +339,10 @@ impl HookState {
     /// Runs `work` with the authorizer, the timeout, and the memory and disk limits for client
     /// statements enabled.
     pub fn for_client<T>(&self, work: impl FnOnce() -> T) -> T {
-        let mut watch = self.0.lock();
-        (watch.until, watch.is_client) = (Instant::now() + watch.statement_max, true);
-        let temp = watch.temp.clone();
-        drop(watch);
+        let mut state = self.0.lock();
+        (state.deadline, state.is_client) = (Instant::now() + state.statement_timeout, true);
+        let temp = state.temp.clone();
+        drop(state);
         let result = temp.charge(|| memory::limited(work));
         self.0.lock().is_client = false;
         result
@@ -353,7 +361,9 @@ impl HookState {
     /// and its client is still connected, the statement was preempted by the state machine.
     pub fn explain(&self, failure: Failure) -> Failure {
         match failure.code {
-            "SQLITE_INTERRUPT" if !self.0.lock().is_over() => Failure::write_permit_lost(),
+            "SQLITE_INTERRUPT" if !self.0.lock().is_timed_out_or_canceled() => {
+                Failure::write_permit_lost()
+            }
             _ => failure,
         }
     }
@@ -369,31 +379,33 @@ impl HookState {
     ) -> Result<Prepared<'a>, Failure> {
         let is_read_only = is_read_only_begin(sql);
         let sql = if is_read_only { "BEGIN" } else { sql };
-        let mut watch = self.0.lock();
-        watch.is_modified |= !Verb::of(sql).is_plain();
+        let mut state = self.0.lock();
+        state.is_modified |= !Verb::of(sql).is_plain();
         // Do not cache SQL that starts or ends with Unicode whitespace. `rusqlite` trims such
         // characters before caching a statement, but SQLite does not treat them as whitespace.
-        let may_keep = !watch.is_modified && sql.len() <= KEPT.1 && sql.trim() == sql.trim_ascii();
-        let known = watch.known.get(sql).filter(|_| may_keep).cloned();
-        drop(watch);
-        let mut prepared = match known {
-            Some(seen) => Prepared {
+        let is_cacheable = !state.is_modified
+            && sql.len() <= CACHED_SQL_BYTES_MAX
+            && sql.trim() == sql.trim_ascii();
+        let cached_info = state.cached_info.get(sql).filter(|_| is_cacheable).cloned();
+        drop(state);
+        let mut prepared = match cached_info {
+            Some(info) => Prepared {
                 connection,
-                statement: StatementHandle::Kept(
+                statement: StatementHandle::Cached(
                     self.for_client(|| connection.prepare_cached(sql))?,
                 ),
-                seen,
+                info,
             },
             None => {
                 let prepared = self.observe(connection, || self.prepare_only(connection, sql))?;
                 let prepared = prepared.expect("SQL should contain a statement");
-                if may_keep {
-                    self.0.lock().learn(sql, &prepared.seen);
+                if is_cacheable {
+                    self.0.lock().cache_info(sql, &prepared.info);
                 }
                 prepared
             }
         };
-        prepared.seen.is_read_only = is_read_only;
+        prepared.info.is_read_only = is_read_only;
         Ok(prepared)
     }
 
@@ -433,10 +445,10 @@ impl HookState {
         connection: &'a Connection,
         prepare: impl FnOnce() -> rusqlite::Result<Option<Parsed<'a>>>,
     ) -> Result<Option<Prepared<'a>>, Failure> {
-        self.0.lock().seen = StatementInfo::default();
+        self.0.lock().info = StatementInfo::default();
         let statement = self.for_client(prepare);
-        let mut seen = self.0.lock().seen.clone();
-        if let Some(rejection) = seen.rejection {
+        let mut info = self.0.lock().info.clone();
+        if let Some(rejection) = info.rejection {
             return Err(Failure::new("SQLITE_AUTH", rejection));
         }
         let Some((statement, alter_column)) = statement? else {
@@ -446,50 +458,50 @@ impl HookState {
         if statement.is_explain() != 0 {
             // For `EXPLAIN`, the authorizer reported the actions of the statement being explained,
             // which is not executed.
-            seen = StatementInfo::default();
+            info = StatementInfo::default();
         } else {
-            seen.writes |= !statement.readonly();
+            info.writes |= !statement.readonly();
         }
         if alter_column.is_some() {
-            (seen.writes, seen.needs_own_connection) = (true, true);
-            seen.alter_column = alter_column;
-        } else if seen.writes
-            && !seen.changes
+            (info.writes, info.needs_own_connection) = (true, true);
+            info.alter_column = alter_column;
+        } else if info.writes
+            && !info.changes
             && is_vacuum(&statement.expanded_sql().unwrap_or_default())?
         {
-            seen.kind = Kind::Vacuum;
+            info.kind = Kind::Vacuum;
         }
         // A virtual table prepares its own write statements on first use, even for a read.
-        seen.changes &= !seen.drops && seen.writes;
-        seen.inserts &= seen.changes;
+        info.changes &= !info.drops && info.writes;
+        info.inserts &= info.changes;
         Ok(Some(Prepared {
             connection,
-            statement: StatementHandle::RequestId(statement),
-            seen,
+            statement: StatementHandle::Uncached(statement),
+            info,
         }))
     }
 }
 
-impl Watch {
+impl State {
     fn is_canceled(&self) -> bool {
         self.caller
             .as_ref()
             .is_some_and(|caller| caller.strong_count() == 0)
     }
 
-    fn is_over(&self) -> bool {
-        self.until < Instant::now() || self.is_canceled()
+    fn is_timed_out_or_canceled(&self) -> bool {
+        self.deadline < Instant::now() || self.is_canceled()
     }
 
     fn should_interrupt(&self) -> bool {
-        self.is_client && (self.is_aborted || self.is_over())
+        self.is_client && (self.is_aborted || self.is_timed_out_or_canceled())
     }
 
-    fn learn(&mut self, sql: &str, seen: &StatementInfo) {
-        if self.known.len() >= 2 * KEPT.0 {
-            self.known.clear();
+    fn cache_info(&mut self, sql: &str, info: &StatementInfo) {
+        if self.cached_info.len() >= 2 * CACHE_CAPACITY {
+            self.cached_info.clear();
         }
-        self.known.insert(sql.to_owned(), seen.clone());
+        self.cached_info.insert(sql.to_owned(), info.clone());
     }
 
     fn authorize(&mut self, context: AuthContext<'_>) -> Authorization {
@@ -500,36 +512,36 @@ impl Watch {
                 Authorization::Allow
             };
         }
-        let seen = &mut self.seen;
+        let info = &mut self.info;
         let is_direct = context.accessor.is_none();
         match context.action {
             AuthAction::Transaction { operation } => {
-                seen.kind = match operation {
+                info.kind = match operation {
                     TransactionOperation::Begin => Kind::Begin,
                     TransactionOperation::Rollback => Kind::RollBack,
                     _ => Kind::Commit,
                 };
             }
-            AuthAction::Savepoint { .. } => seen.kind = Kind::Savepoint,
+            AuthAction::Savepoint { .. } => info.kind = Kind::Savepoint,
             AuthAction::Insert { table_name } if is_direct && !is_schema(table_name) => {
-                (seen.inserts, seen.changes) = (true, true);
+                (info.inserts, info.changes) = (true, true);
             }
             AuthAction::Delete { table_name } | AuthAction::Update { table_name, .. }
                 if is_direct && !is_schema(table_name) =>
             {
-                seen.changes = true;
+                info.changes = true;
             }
             AuthAction::Insert { table_name }
             | AuthAction::Update { table_name, .. }
             | AuthAction::Delete { table_name } => {
                 if let Some(trigger) = context.accessor {
                     let inserts = matches!(context.action, AuthAction::Insert { .. });
-                    seen.add_trigger_step((trigger.to_owned(), inserts, table_name.to_owned()));
+                    info.add_trigger_step((trigger.to_owned(), inserts, table_name.to_owned()));
                 }
             }
             AuthAction::DropTable { .. }
             | AuthAction::DropView { .. }
-            | AuthAction::DropVtable { .. } => seen.drops = true,
+            | AuthAction::DropVtable { .. } => info.drops = true,
             // SQLite classifies these as reads.
             AuthAction::Function {
                 function_name: name,
@@ -537,23 +549,23 @@ impl Watch {
             | AuthAction::Pragma {
                 pragma_name: name, ..
             } if name.eq_ignore_ascii_case("optimize") => {
-                (seen.writes, seen.needs_own_connection) = (true, true);
+                (info.writes, info.needs_own_connection) = (true, true);
             }
             AuthAction::Pragma {
                 pragma_value: Some(_),
                 ..
-            } => seen.needs_own_connection = true,
+            } => info.needs_own_connection = true,
             AuthAction::Function {
                 function_name: "changes",
             } => {
-                seen.needs_own_connection = true;
-                let trigger = seen.trigger_step.as_ref().map(|step| step.0.as_str());
-                seen.reads_earlier_changes |= !seen.has_earlier_step || trigger != context.accessor;
+                info.needs_own_connection = true;
+                let trigger = info.trigger_step.as_ref().map(|step| step.0.as_str());
+                info.reads_earlier_changes |= !info.has_earlier_step || trigger != context.accessor;
             }
             _ => {}
         }
-        seen.rejection = seen.rejection.take().or_else(|| rejection(&context));
-        match seen.rejection {
+        info.rejection = info.rejection.take().or_else(|| rejection(&context));
+        match info.rejection {
             Some(_) => Authorization::Deny,
             None => Authorization::Allow,
         }

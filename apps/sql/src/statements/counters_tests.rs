@@ -2,7 +2,7 @@
 
 use rusqlite::Connection;
 
-use crate::fixtures::{TestDatabase, send_request};
+use crate::fixtures::{TestDatabase, query};
 
 #[test]
 fn counters_match_sqlite_after_full_text_writes() {
@@ -11,7 +11,7 @@ fn counters_match_sqlite_after_full_text_writes() {
     let mut session = database.session();
     let create = "CREATE TABLE notes (body)";
     oracle.execute_batch(create).unwrap();
-    send_request(&mut session, create).unwrap();
+    query(&mut session, create).unwrap();
     for sql in [
         "INSERT INTO notes VALUES ('first')",
         "CREATE VIRTUAL TABLE five USING fts5(body)",
@@ -29,10 +29,10 @@ fn counters_match_sqlite_after_full_text_writes() {
         "DELETE FROM notes WHERE rowid = 1",
     ] {
         oracle.execute_batch(sql).unwrap();
-        send_request(&mut session, sql).unwrap();
+        query(&mut session, sql).unwrap();
         for counter in ["SELECT changes()", "SELECT last_insert_rowid()"] {
             let expected = oracle.query_row(counter, [], |row| row.get(0)).unwrap();
-            let actual = send_request(&mut session, counter);
+            let actual = query(&mut session, counter);
             let is_error = counter.contains("rowid") && expected == 0;
             let expected = (!is_error).then(|| vec![expected]);
             assert_eq!(actual.ok(), expected, "{counter} after {sql}");
@@ -43,7 +43,7 @@ fn counters_match_sqlite_after_full_text_writes() {
 #[test]
 fn state_of_an_earlier_request_is_an_error() {
     let database = TestDatabase::new();
-    database.call(&[
+    database.pipeline(&[
         "CREATE VIEW v AS SELECT changes()",
         "CREATE TABLE u (x)",
         "CREATE TRIGGER first AFTER INSERT ON u BEGIN INSERT INTO t VALUES (changes()); END",
@@ -62,7 +62,7 @@ fn state_of_an_earlier_request_is_an_error() {
         &["PRAGMA main.data_version"],
         &["SELECT * FROM pragma_data_version"],
     ] {
-        let result = database.call(request).pop().unwrap();
+        let result = database.pipeline(request).pop().unwrap();
         assert!(result["code"].is_string(), "{request:?}: {result}");
     }
     assert_eq!(database.rows(), [1]);
@@ -71,16 +71,16 @@ fn state_of_an_earlier_request_is_an_error() {
 #[test]
 fn state_of_the_same_request_is_available() {
     let database = TestDatabase::new();
-    database.call(&[
+    database.pipeline(&[
         "CREATE TABLE source (x)",
         "CREATE TRIGGER upsert AFTER INSERT ON source BEGIN
             UPDATE t SET x = 0 WHERE x = new.x;
             INSERT INTO t SELECT last_insert_rowid() WHERE changes() = 0;
         END",
     ]);
-    database.call(&["INSERT INTO source (rowid, x) VALUES (7, 7)"]);
-    database.call(&["DELETE FROM t WHERE 0", "INSERT INTO t VALUES (changes())"]);
-    database.call(&[
+    database.pipeline(&["INSERT INTO source (rowid, x) VALUES (7, 7)"]);
+    database.pipeline(&["DELETE FROM t WHERE 0", "INSERT INTO t VALUES (changes())"]);
+    database.pipeline(&[
         "BEGIN",
         "INSERT INTO t (rowid, x) VALUES (42, 1)",
         "INSERT INTO t VALUES (last_insert_rowid())",

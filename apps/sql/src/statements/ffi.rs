@@ -7,26 +7,32 @@ use rusqlite::functions::FunctionFlags;
 use rusqlite::{Connection, ffi};
 
 /// Returns whether a `COMMIT` would fail now because of a deferred foreign key violation.
-pub fn has_broken_foreign_keys(connection: &Connection) -> bool {
-    let mut broken = 0;
+pub fn has_foreign_key_violations(connection: &Connection) -> bool {
+    let mut violations = 0;
     let mut highest = 0;
     // SAFETY: the handle is open while the connection is borrowed, and no other thread uses it.
     // Both pointers point to live integers.
     let code = unsafe {
-        let what = ffi::SQLITE_DBSTATUS_DEFERRED_FKS;
-        ffi::sqlite3_db_status(connection.handle(), what, &mut broken, &mut highest, 0)
+        let counter = ffi::SQLITE_DBSTATUS_DEFERRED_FKS;
+        ffi::sqlite3_db_status(
+            connection.handle(),
+            counter,
+            &mut violations,
+            &mut highest,
+            0,
+        )
     };
-    code != ffi::SQLITE_OK || broken != 0
+    code != ffi::SQLITE_OK || violations != 0
 }
 
 /// Returns the size of the page cache, which includes the changes of the open transaction.
 pub fn cache_bytes(connection: &Connection) -> i32 {
     let mut bytes = 0;
     let mut highest = 0;
-    // SAFETY: as in `has_broken_foreign_keys`.
+    // SAFETY: as in `has_foreign_key_violations`.
     unsafe {
-        let what = ffi::SQLITE_DBSTATUS_CACHE_USED;
-        ffi::sqlite3_db_status(connection.handle(), what, &mut bytes, &mut highest, 0);
+        let counter = ffi::SQLITE_DBSTATUS_CACHE_USED;
+        ffi::sqlite3_db_status(connection.handle(), counter, &mut bytes, &mut highest, 0);
     }
     // The count wraps at 2 GiB.
     bytes.max(0)

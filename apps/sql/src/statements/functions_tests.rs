@@ -1,6 +1,6 @@
 //! Tests of the SQL functions that a default SQLite build lacks.
 
-use crate::fixtures::{TestDatabase, code, send_request};
+use crate::fixtures::{TestDatabase, code, query};
 use crate::statements::hrana::Statements;
 
 #[test]
@@ -14,7 +14,7 @@ fn math_functions_and_regexp_are_available() {
         r"'name' REGEXP '^\w{1,255}$'",
         "coalesce(NULL REGEXP 'a', 'a' REGEXP NULL) IS NULL",
     ] {
-        let result = send_request(&mut database.session(), &format!("SELECT {condition}"));
+        let result = query(&mut database.session(), &format!("SELECT {condition}"));
         assert_eq!(result, Ok(vec![1]), "{condition}");
     }
 }
@@ -23,7 +23,7 @@ fn math_functions_and_regexp_are_available() {
 fn invalid_and_oversized_patterns_are_rejected() {
     let database = TestDatabase::new();
     for pattern in ["(", "(a{200}){200}", &"a".repeat(5_001), &"(a)".repeat(101)] {
-        let result = send_request(
+        let result = query(
             &mut database.session(),
             &format!("SELECT 'a' REGEXP '{pattern}'"),
         );
@@ -50,7 +50,7 @@ fn series_has_the_documented_values() {
     ] {
         let sql = format!("SELECT value FROM generate_series{rest}");
         assert_eq!(
-            send_request(&mut database.session(), &sql).as_deref(),
+            query(&mut database.session(), &sql).as_deref(),
             Ok(values),
             "{sql}"
         );
@@ -70,10 +70,7 @@ fn functions_work_in_an_imported_schema() {
         CREATE VIEW v AS SELECT value FROM u, generate_series(b, a); VACUUM";
     assert_eq!(client.execute_all(schema), Ok(()));
     database.reimport();
-    assert_eq!(
-        send_request(&mut client, "SELECT * FROM v"),
-        Ok(vec![2, 3, 4])
-    );
+    assert_eq!(query(&mut client, "SELECT * FROM v"), Ok(vec![2, 3, 4]));
     assert_eq!(
         code(&mut client, "INSERT INTO u VALUES (10)"),
         Some("SQLITE_CONSTRAINT")

@@ -19,7 +19,7 @@ use crate::statements::statistics::Statistics;
 use crate::statements::{memory, value};
 
 /// The maximum size of the rows, columns and errors in one response, in bytes.
-const ANSWER_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of SQL texts that a stream may store.
 const TEXTS_MAX: usize = 1_000;
 /// The maximum total size of a stream's stored SQL texts.
@@ -60,7 +60,7 @@ pub struct Stream {
     /// The SQL texts that the client has stored, by ID.
     pub texts: HashMap<i32, String>,
     /// The size of the current response.
-    pub answer_bytes: usize,
+    pub response_bytes: usize,
     /// Whether the client has closed the stream.
     pub is_closed: bool,
     statistics: Arc<Statistics>,
@@ -71,7 +71,7 @@ impl Stream {
     pub fn new(statistics: &Arc<Statistics>) -> Self {
         Self {
             texts: HashMap::new(),
-            answer_bytes: 0,
+            response_bytes: 0,
             is_closed: false,
             statistics: Arc::clone(statistics),
         }
@@ -79,7 +79,7 @@ impl Stream {
 }
 
 /// Executes one request.
-pub fn answer(session: &mut impl Statements, request: &StreamRequest) -> StreamResult {
+pub fn handle(session: &mut impl Statements, request: &StreamRequest) -> StreamResult {
     if matches!(request, StreamRequest::Close(_)) {
         session.stream().is_closed = true;
         let response = StreamResponse::Close(CloseStreamResp {});
@@ -112,16 +112,16 @@ pub fn error(failure: Failure) -> Error {
 
 /// Like [`error`], but omits the message if the response has no room for it.
 fn counted_error(stream: &mut Stream, mut failure: Failure) -> Error {
-    if let Err(full) = count(&mut stream.answer_bytes, failure.message.len()) {
-        failure.message = full.message;
+    if let Err(too_large) = count(&mut stream.response_bytes, failure.message.len()) {
+        failure.message = too_large.message;
     }
     error(failure)
 }
 
 /// Adds to the size of a response, unless that would exceed the limit.
 fn count(total: &mut usize, bytes: usize) -> Result<(), Failure> {
-    if *total + bytes > ANSWER_MAX {
-        let text = format!("response too large (limit: {ANSWER_MAX} bytes)");
+    if *total + bytes > RESPONSE_BYTES_MAX {
+        let text = format!("response too large (limit: {RESPONSE_BYTES_MAX} bytes)");
         return Err(Failure::new("RESPONSE_TOO_LARGE", text));
     }
     *total += bytes;
@@ -158,7 +158,7 @@ fn respond(
         StreamRequest::Describe(request) => {
             let sql = text(session.stream(), &request.sql, request.sql_id)?;
             let (result, bytes) = session.describe(&sql, describe)?;
-            count(&mut session.stream().answer_bytes, bytes)?;
+            count(&mut session.stream().response_bytes, bytes)?;
             StreamResponse::Describe(DescribeStreamResp { result })
         }
         StreamRequest::StoreSql(request) => {
@@ -193,8 +193,8 @@ fn respond(
 }
 
 /// Resolves a statement that is given either as SQL or as the ID of a stored text.
-fn text(stream: &Stream, sql: &Option<String>, number: Option<i32>) -> Result<String, Failure> {
-    let stored = || stream.texts.get(&number?);
+fn text(stream: &Stream, sql: &Option<String>, sql_id: Option<i32>) -> Result<String, Failure> {
+    let stored = || stream.texts.get(&sql_id?);
     let Some(sql) = sql.as_ref().or_else(stored) else {
         let text = "the request has neither `sql` nor a known `sql_id`";
         return Err(Failure::new("SQL_NOT_FOUND", text));
@@ -210,7 +210,7 @@ fn text(stream: &Stream, sql: &Option<String>, number: Option<i32>) -> Result<St
 fn execute(session: &mut impl Statements, statement: &Stmt) -> Result<StmtResult, Failure> {
     let stream = session.stream();
     let sql = text(stream, &statement.sql, statement.sql_id)?;
-    let mut bytes = stream.answer_bytes;
+    let mut bytes = stream.response_bytes;
     let statistics = Arc::clone(&stream.statistics);
     let wants_rows = statement.want_rows.unwrap_or(true);
     let result = session.execute(&sql, &mut |prepared| {
@@ -221,12 +221,12 @@ fn execute(session: &mut impl Statements, statement: &Stmt) -> Result<StmtResult
         )?;
         statistics.measure(|| run(prepared, wants_rows, &mut bytes).map(Some))
     })?;
-    session.stream().answer_bytes = bytes;
+    session.stream().response_bytes = bytes;
     // A statement that only begins or ends a transaction has no rows.
-    Ok(result.unwrap_or_else(nothing))
+    Ok(result.unwrap_or_else(empty_result))
 }
 
-fn nothing() -> StmtResult {
+fn empty_result() -> StmtResult {
     StmtResult {
         cols: Vec::new(),
         rows: Vec::new(),
@@ -248,7 +248,7 @@ fn run(
     let Prepared {
         connection,
         statement,
-        seen,
+        info,
     } = prepared;
     count(bytes, column_bytes(statement))?;
     let mut rows = Vec::new();
@@ -259,7 +259,7 @@ fn run(
         }
         let mut values = Vec::new();
         for column in 0..row.as_ref().column_count() {
-            // `rusqlite` panics if SQLite cannot allocate the value. `ANSWER_MAX` applies instead.
+            // `rusqlite` panics if SQLite cannot allocate the value. `RESPONSE_BYTES_MAX` applies instead.
             let value = value::from_sqlite(memory::unlimited(|| row.get_ref(column))?);
             count(bytes, value::bytes(&value))?;
             values.push(value);
@@ -276,13 +276,13 @@ fn run(
     Ok(StmtResult {
         cols: cols.collect(),
         rows,
-        affected_row_count: if seen.changes {
+        affected_row_count: if info.changes {
             connection.changes()
         } else {
             0
         },
-        last_insert_rowid: seen.inserts.then(|| connection.last_insert_rowid()),
-        ..nothing()
+        last_insert_rowid: info.inserts.then(|| connection.last_insert_rowid()),
+        ..empty_result()
     })
 }
 
@@ -318,13 +318,13 @@ pub fn batch(session: &mut impl Statements, batch: &Batch) -> BatchResult {
         let outcome = condition
             .is_none_or(|condition| holds(condition, &result, session))
             .then(|| execute(session, &step.stmt));
-        let (done, failed) = match outcome {
-            Some(Ok(done)) => (Some(done), None),
+        let (step_result, step_error) = match outcome {
+            Some(Ok(step_result)) => (Some(step_result), None),
             Some(Err(failure)) => (None, Some(counted_error(session.stream(), failure))),
             None => (None, None),
         };
-        result.step_results.push(done);
-        result.step_errors.push(failed);
+        result.step_results.push(step_result);
+        result.step_errors.push(step_error);
     }
     result
 }

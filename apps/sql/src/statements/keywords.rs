@@ -70,7 +70,7 @@ pub fn is_read_only_begin(sql: &str) -> bool {
 
 /// The first word is empty if the SQL starts with punctuation.
 fn words(sql: &str) -> impl Iterator<Item = &str> {
-    sql.split(|sign: char| !sign.is_alphanumeric() && sign != '_')
+    sql.split(|c: char| !c.is_alphanumeric() && c != '_')
 }
 
 fn is_one_of(word: &str, names: &[&str]) -> bool {

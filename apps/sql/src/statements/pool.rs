@@ -48,10 +48,10 @@ impl Pool {
     /// # Errors
     /// Returns an error if a SQLite operation fails.
     pub fn take(&self, path: &Path, version: u64, role: Role) -> rusqlite::Result<Client> {
-        let is_fit =
-            |client: &Client| client.watched.is_unmodified_at(version) && client.age() < AGE_MAX;
-        let idle = self.of(role).lock().pop();
-        if let Some(client) = idle.filter(is_fit) {
+        let is_reusable =
+            |client: &Client| client.hooks.is_unmodified_at(version) && client.age() < AGE_MAX;
+        let idle = self.idle(role).lock().pop();
+        if let Some(client) = idle.filter(is_reusable) {
             return Ok(client);
         }
         let client = Client::open(path, version, TempBudget::new(path, &self.temp_bytes))?;
@@ -59,8 +59,8 @@ impl Pool {
         if role == Role::Reader {
             let mut all = self.all_readers.lock();
             all.retain(|(connection, _)| connection.strong_count() > 0);
-            let watched = Arc::downgrade(&client.watched);
-            all.push((Arc::downgrade(&client.connection), watched));
+            let hooks = Arc::downgrade(&client.hooks);
+            all.push((Arc::downgrade(&client.connection), hooks));
         }
         Ok(client)
     }
@@ -70,10 +70,10 @@ impl Pool {
     /// for the caller.
     pub fn abort_readers(&self, age: Duration) {
         let all = self.all_readers.lock().clone();
-        for (connection, watched) in all {
-            if watched
+        for (connection, hooks) in all {
+            if hooks
                 .upgrade()
-                .is_some_and(|watch| watch.abort_if_older(age))
+                .is_some_and(|hooks| hooks.abort_if_older(age))
                 && let Some(connection) = connection.upgrade()
                 && let Some(connection) = connection.try_lock()
             {
@@ -100,13 +100,13 @@ impl Pool {
         let connection = client.connection.lock();
         let is_idle = connection.is_autocommit() && !has_snapshot(&connection);
         drop(connection);
-        let mut idle = self.of(role).lock();
+        let mut idle = self.idle(role).lock();
         if is_idle && idle.len() < READERS {
             idle.push(client);
         }
     }
 
-    fn of(&self, role: Role) -> &Mutex<Vec<Client>> {
+    fn idle(&self, role: Role) -> &Mutex<Vec<Client>> {
         match role {
             Role::Reader => &self.readers,
             Role::Writer => &self.writer,

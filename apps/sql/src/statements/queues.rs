@@ -6,7 +6,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::failure::Failure;
 use crate::statements::pool::READERS;
-use crate::statements::request_queue::CallQueue;
+use crate::statements::request_queue::RequestQueue;
 use crate::statements::statistics::Statistics;
 
 /// The maximum number of threads for new sessions of one database, so that other databases are not
@@ -21,7 +21,7 @@ const BACKUPS: usize = 4;
 /// The queues and statistics that the clients of one database share.
 pub struct ClientQueues {
     /// The requests that are waiting for the writer.
-    pub writes: CallQueue,
+    pub writes: RequestQueue,
     /// One permit per concurrent reader.
     pub readers: Semaphore,
     responding: Semaphore,
@@ -37,7 +37,7 @@ pub struct ClientQueues {
 impl Default for ClientQueues {
     fn default() -> Self {
         Self {
-            writes: CallQueue::default(),
+            writes: RequestQueue::default(),
             readers: Semaphore::new(READERS),
             responding: Semaphore::new(1),
             threads: Arc::new(Semaphore::new(THREADS)),

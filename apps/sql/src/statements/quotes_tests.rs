@@ -6,7 +6,7 @@ use crate::statements::hrana::Statements;
 #[test]
 fn unknown_quoted_column_is_rejected() {
     let database = TestDatabase::new();
-    database.call(&["INSERT INTO t VALUES (1)"]);
+    database.pipeline(&["INSERT INTO t VALUES (1)"]);
     for sql in [
         r#"SELECT "typo" FROM t"#,
         r#"DELETE FROM t WHERE "typo" IS NOT NULL"#,
@@ -14,7 +14,7 @@ fn unknown_quoted_column_is_rejected() {
         r#"CREATE TABLE c (x CHECK ("typo" > 0))"#,
         r#"ALTER TABLE t ALTER COLUMN x TO x CHECK ("typo" > 0)"#,
     ] {
-        let result = database.call(&[sql]).remove(0);
+        let result = database.pipeline(&[sql]).remove(0);
         let message = result["message"].as_str().unwrap_or_default();
         assert!(message.contains("no such column"), "{sql}: {result}");
     }

@@ -51,7 +51,7 @@ fn register_with(connection: &Connection, cached: Arc<()>) -> rusqlite::Result<(
 }
 
 fn is_match(context: &mut Context<'_>, cached: &Arc<()>) -> rusqlite::Result<Option<bool>> {
-    let [Some(pattern), Some(text)] = [0, 1].map(|at| to_text(context.get_raw(at))) else {
+    let [Some(pattern), Some(text)] = [0, 1].map(|index| to_text(context.get_raw(index))) else {
         return Ok(None);
     };
     if let Some(entry) = context.get_aux::<(Regex, Arc<()>)>(0)? {

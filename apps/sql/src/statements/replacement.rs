@@ -174,7 +174,7 @@ mod tests {
     fn wait_for_an_unknown_outcome_ends_with_the_state_machine() {
         let cluster = TestDatabase::new();
         let service = Arc::clone(&cluster.service);
-        let database = cluster.default();
+        let database = cluster.default_database();
         service.replica.stop().wait().unwrap();
         let (sender, result) = mpsc::channel();
         thread::spawn(move || sender.send(was_applied(&service, &database, 0)));

@@ -1,5 +1,4 @@
-//! Defines [`Call`], which represents one HTTP request and the Hrana requests in it. This module
-//! also encodes the response to a call.
+//! An HTTP request with the Hrana requests in it, and the encoding of its response.
 
 use bytes::Bytes;
 use libsql_hrana::proto::{
@@ -11,14 +10,14 @@ use serde::Serialize;
 
 use crate::state::receipts::Receipt;
 use crate::statements::client::Caller;
-use crate::statements::hrana::{Statements, answer, batch};
+use crate::statements::hrana::{Statements, batch, handle};
 use crate::statements::keywords::Verb;
 use crate::statements::value;
 
 /// One HTTP request to a Hrana endpoint.
-pub struct Call {
+pub struct ClientRequest {
     /// The Hrana requests.
-    pub requests: Requests,
+    pub body: RequestBody,
     /// The client that is waiting for the response.
     pub caller: Caller,
     /// The term and request ID.
@@ -31,18 +30,21 @@ pub struct Origin {
     /// The only term in which the request's changes may be appended to the log.
     pub term: Option<u64>,
     /// The ID under which the forwarding replica waits for the [`Receipt`].
-    pub number: Option<u128>,
+    pub request_id: Option<u128>,
 }
 
 impl Origin {
     /// Returns the receipt for the forwarding replica, if there is one.
-    pub fn receipt(&self, answer: Option<Bytes>) -> Option<Receipt> {
-        self.number.map(|call| Receipt { call, answer })
+    pub fn receipt(&self, response: Option<Bytes>) -> Option<Receipt> {
+        self.request_id.map(|request_id| Receipt {
+            request_id,
+            response,
+        })
     }
 }
 
-/// The body of a call.
-pub enum Requests {
+/// The body of an HTTP request.
+pub enum RequestBody {
     /// A list of requests with a single JSON response.
     Pipeline(PipelineReqBody),
     /// One batch, with a response in JSON lines.
@@ -57,11 +59,11 @@ pub enum ExecutionPath {
     Reader,
     /// The request writes, and leaves no transaction open.
     Writer,
-    /// The call needs its own connection.
+    /// The request needs its own connection.
     Session,
 }
 
-/// The results of a call's requests.
+/// The results of the Hrana requests in one HTTP request.
 pub enum Results {
     /// The results of a pipeline.
     Pipeline(Vec<StreamResult>),
@@ -69,7 +71,7 @@ pub enum Results {
     Cursor(BatchResult),
 }
 
-impl Requests {
+impl RequestBody {
     /// Returns the baton of the stream that this request continues, if any.
     pub fn baton(&self) -> Option<&str> {
         match self {
@@ -98,7 +100,7 @@ impl Requests {
     pub fn dispatch(&self, session: &mut impl Statements) -> Results {
         match self {
             Self::Pipeline(body) => {
-                let results = body.requests.iter().map(|request| answer(session, request));
+                let results = body.requests.iter().map(|request| handle(session, request));
                 Results::Pipeline(results.collect())
             }
             Self::Cursor(body) => Results::Cursor(batch(session, &body.batch)),
@@ -175,15 +177,15 @@ fn lines(first: &CursorRespBody, result: BatchResult) -> Vec<u8> {
     let outcomes = result.step_results.into_iter().zip(result.step_errors);
     for (step, outcome) in (0..).zip(outcomes) {
         match outcome {
-            (Some(done), _) => {
-                let cols = done.cols;
+            (Some(step_result), _) => {
+                let cols = step_result.cols;
                 add(CursorEntry::StepBegin(StepBeginEntry { step, cols }));
-                for row in done.rows {
+                for row in step_result.rows {
                     add(CursorEntry::Row { row });
                 }
                 add(CursorEntry::StepEnd(StepEndEntry {
-                    affected_row_count: done.affected_row_count,
-                    last_insert_rowid: done.last_insert_rowid,
+                    affected_row_count: step_result.affected_row_count,
+                    last_insert_rowid: step_result.last_insert_rowid,
                 }));
             }
             (None, Some(error)) => add(CursorEntry::StepError(StepErrorEntry { step, error })),
@@ -193,6 +195,6 @@ fn lines(first: &CursorRespBody, result: BatchResult) -> Vec<u8> {
     lines
 }
 
-fn json(answer: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(answer).expect("response should serialize")
+fn json(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("response should serialize")
 }

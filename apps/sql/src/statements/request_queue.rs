@@ -8,21 +8,21 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::failure::Failure;
-use crate::statements::request::Call;
+use crate::statements::request::ClientRequest;
 
 /// The requests that are waiting for a database's writer.
 #[derive(Default)]
-pub struct CallQueue(Mutex<Calls>);
+pub struct RequestQueue(Mutex<State>);
 
 #[derive(Default)]
-struct Calls {
-    waiting: VecDeque<QueuedCall>,
+struct State {
+    waiting: VecDeque<QueuedRequest>,
     has_writer: bool,
 }
 
 /// A request, and the channel for its outcome.
-pub(super) struct QueuedCall {
-    pub call: Arc<Call>,
+pub(super) struct QueuedRequest {
+    pub request: Arc<ClientRequest>,
     pub outcome: oneshot::Sender<Outcome>,
     pub is_alone: bool,
     pub conflicts: u32,
@@ -31,25 +31,28 @@ pub(super) struct QueuedCall {
 /// The response to a request, or `None` if the request had no effect and must be run in a session.
 pub type Outcome = Result<Option<Bytes>, Failure>;
 
-impl CallQueue {
+impl RequestQueue {
     /// Enqueues a request. Returns whether a writer must be started.
-    pub(super) fn add(&self, call: QueuedCall) -> bool {
-        let mut calls = self.0.lock();
-        calls.waiting.push_back(call);
-        !std::mem::replace(&mut calls.has_writer, true)
+    pub(super) fn add(&self, request: QueuedRequest) -> bool {
+        let mut state = self.0.lock();
+        state.waiting.push_back(request);
+        !std::mem::replace(&mut state.has_writer, true)
     }
 
     /// Returns whether more requests are waiting for the writer. If none are, the writer exits, and
     /// the next request starts a new writer.
     pub(super) fn has_more(&self) -> bool {
-        let mut calls = self.0.lock();
-        calls.has_writer = !calls.waiting.is_empty();
-        calls.has_writer
+        let mut state = self.0.lock();
+        state.has_writer = !state.waiting.is_empty();
+        state.has_writer
     }
 
     /// Dequeues the next request if it satisfies `fits`. Requests whose clients have disconnected
     /// are dropped.
-    pub(super) fn next_if(&self, fits: impl FnOnce(&mut QueuedCall) -> bool) -> Option<QueuedCall> {
+    pub(super) fn next_if(
+        &self,
+        fits: impl FnOnce(&mut QueuedRequest) -> bool,
+    ) -> Option<QueuedRequest> {
         let waiting = &mut self.0.lock().waiting;
         while waiting
             .pop_front_if(|queued| queued.outcome.is_closed())
@@ -58,10 +61,12 @@ impl CallQueue {
         waiting.pop_front_if(fits)
     }
 
-    /// Requeues calls at the front.
-    pub(super) fn put_back(&self, calls: impl DoubleEndedIterator<Item = QueuedCall>) {
+    /// Requeues requests at the front.
+    pub(super) fn put_back(&self, requests: impl DoubleEndedIterator<Item = QueuedRequest>) {
         let waiting = &mut self.0.lock().waiting;
-        calls.rev().for_each(|call| waiting.push_front(call));
+        requests
+            .rev()
+            .for_each(|request| waiting.push_front(request));
     }
 
     /// Ends all waiting requests with an error.
@@ -72,13 +77,13 @@ impl CallQueue {
         }
     }
 
-    /// Returns the number of queued calls.
+    /// Returns the number of queued requests.
     pub fn count(&self) -> usize {
         self.0.lock().waiting.len()
     }
 }
 
-impl QueuedCall {
+impl QueuedRequest {
     pub(super) fn end(self, outcome: Outcome) {
         // The client may have disconnected.
         drop(self.outcome.send(outcome));

@@ -136,7 +136,7 @@ pub fn is_rejected_call(context: &AuthContext<'_>) -> bool {
 /// Returns the reason why a client's action is denied, or `None` if it is allowed. Unlisted actions
 /// are denied.
 pub fn rejection(context: &AuthContext<'_>) -> Option<String> {
-    let what = match context.action {
+    let subject = match context.action {
         // Creating any temporary object inserts it into the `temp` schema.
         AuthAction::Insert { .. } if context.database_name == Some("temp") => {
             "a temporary table, view or trigger".to_owned()
@@ -191,7 +191,7 @@ pub fn rejection(context: &AuthContext<'_>) -> Option<String> {
         // `ATTACH` is reported as an unknown action if its file name is not a literal.
         _ => "ATTACH and temporary objects".to_owned(),
     };
-    Some(format!("{what} cannot be used on a replicated database"))
+    Some(format!("{subject} cannot be used on a replicated database"))
 }
 
 /// Rejects a client's `PRAGMA data_version`, whose values are comparable only on one connection.
@@ -213,9 +213,9 @@ pub fn check_data_version(statement: &Statement<'_>) -> Result<(), Failure> {
 fn is_allowed_pragma(name: &str, value: Option<&str>) -> bool {
     let reads = value.is_none() && has(PRAGMAS_TO_READ, name);
     // Applications often request WAL mode, which is already enabled.
-    let is_so = name.eq_ignore_ascii_case("journal_mode")
+    let is_wal = name.eq_ignore_ascii_case("journal_mode")
         && value.is_some_and(|value| value.eq_ignore_ascii_case("wal"));
-    reads || is_so || has(PRAGMAS, name)
+    reads || is_wal || has(PRAGMAS, name)
 }
 
 fn has(names: &[&str], name: &str) -> bool {

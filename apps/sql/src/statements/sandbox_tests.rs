@@ -5,17 +5,17 @@ use std::time::Duration;
 use rusqlite::Connection;
 use serde_json::{Value, json};
 
-use crate::fixtures::{TestDatabase, code, send_request};
+use crate::fixtures::{TestDatabase, code, query};
 use crate::statements::hrana::Statements;
 
 impl TestDatabase {
     /// Runs a statement with one bound string, and returns its error code.
     fn code_with(&self, sql: &str, text: &str) -> Value {
         let statement = json!({ "sql": sql, "args": [{ "type": "text", "value": text }] });
-        let call = json!({ "requests": [{ "type": "execute", "stmt": statement }] });
-        let (_, answer) = self.send("POST", "/v2/pipeline", call.to_string());
-        let answer: Value = serde_json::from_slice(&answer).expect("response should be JSON");
-        answer["results"][0]["error"]["code"].clone()
+        let body = json!({ "requests": [{ "type": "execute", "stmt": statement }] });
+        let (_, response) = self.send("POST", "/v2/pipeline", body.to_string());
+        let response: Value = serde_json::from_slice(&response).expect("response should be JSON");
+        response["results"][0]["error"]["code"].clone()
     }
 }
 
@@ -108,7 +108,7 @@ fn long_wildcard_pattern_does_not_overflow_the_stack() {
                 part.repeat(count)
             )
         };
-        assert_eq!(send_request(&mut client, &sql(2_500)), Ok(vec![1]));
+        assert_eq!(query(&mut client, &sql(2_500)), Ok(vec![1]));
         assert_eq!(code(&mut client, &sql(24_000)), Some("SQLITE_UNKNOWN"));
     }
 }
@@ -118,15 +118,15 @@ fn full_text_search_works_in_views_and_triggers() {
     let database = TestDatabase::new();
     let mut client = database.session();
     for module in ["fts4", "FTS5"] {
-        let made = client.execute_all(&format!(
+        let created = client.execute_all(&format!(
             "CREATE VIRTUAL TABLE f USING {module}(x);
              CREATE TRIGGER g AFTER INSERT ON t BEGIN INSERT INTO f VALUES (new.x); END;
              CREATE VIEW v AS SELECT rowid AS id FROM f WHERE f MATCH 'word';
              INSERT INTO t VALUES ('a word'); ANALYZE; REINDEX; ALTER TABLE t RENAME x TO x"
         ));
-        assert_eq!(made, Ok(()), "{module}");
+        assert_eq!(created, Ok(()), "{module}");
         database.reimport();
-        assert_eq!(send_request(&mut client, "SELECT id FROM v"), Ok(vec![1]));
+        assert_eq!(query(&mut client, "SELECT id FROM v"), Ok(vec![1]));
         let dropped = client.execute_all("DROP VIEW v; DROP TRIGGER g; DROP TABLE f");
         assert_eq!(dropped, Ok(()));
     }
@@ -135,21 +135,21 @@ fn full_text_search_works_in_views_and_triggers() {
 #[test]
 fn only_the_first_statement_is_prepared() {
     let database = TestDatabase::new();
-    database.call(&["CREATE TABLE c (x CHECK (x > 0))"]);
+    database.pipeline(&["CREATE TABLE c (x CHECK (x > 0))"]);
     for sql in [
         &"END;".repeat(100_000),
         "INSERT INTO c VALUES (1); PRAGMA ignore_check_constraints = ON",
     ] {
-        assert_eq!(database.call(&[sql])[0]["code"], "SQL_MANY_STATEMENTS");
+        assert_eq!(database.pipeline(&[sql])[0]["code"], "SQL_MANY_STATEMENTS");
     }
-    let inserted = database.call(&["INSERT INTO c VALUES (-1); -- the end"]);
+    let inserted = database.pipeline(&["INSERT INTO c VALUES (-1); -- the end"]);
     assert_eq!(inserted[0]["code"], "SQLITE_CONSTRAINT");
 }
 
 /// A write lock acquired without the write permit would block the state machine, and therefore all
 /// other databases too.
 #[test]
-fn write_lock_requires_a_turn() {
+fn write_lock_requires_the_write_permit() {
     let database = TestDatabase::new();
     let mut client = database.session();
     let fill = "CREATE VIRTUAL TABLE f USING fts4(x); INSERT INTO f VALUES ('a'); INSERT INTO f VALUES ('b');

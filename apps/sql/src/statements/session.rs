@@ -56,7 +56,7 @@ struct Transaction {
 
 /// The state of a write transaction.
 struct Writes {
-    turn: WritePermit,
+    permit: WritePermit,
     /// The page count before the first write.
     pages: u32,
 }
@@ -74,12 +74,14 @@ impl Session {
         let settings = service.record(&database)?.settings;
         let file = database.open_verified()?;
         let client = file.connect(Role::Reader)?;
-        client.watched.set_interrupt(None, settings.statement_max());
+        client
+            .hooks
+            .set_interrupt(None, settings.statement_timeout());
         Ok(Self {
             service,
             client,
             file,
-            stream: Stream::new(&database.traffic.statistics),
+            stream: Stream::new(&database.queues.statistics),
             database,
             origin: Origin::default(),
             transaction: None,
@@ -93,20 +95,20 @@ impl Session {
     ///
     /// # Errors
     /// Returns an error if the database has been deleted.
-    pub fn begin_call(&mut self, caller: Caller, origin: Origin) -> Result<(), Failure> {
-        let time = self
+    pub fn begin_request(&mut self, caller: Caller, origin: Origin) -> Result<(), Failure> {
+        let timeout = self
             .service
             .record(&self.database)?
             .settings
-            .statement_max();
-        self.client.watched.set_interrupt(Some(caller), time);
-        (self.stream.answer_bytes, self.origin) = (0, origin);
+            .statement_timeout();
+        self.client.hooks.set_interrupt(Some(caller), timeout);
+        (self.stream.response_bytes, self.origin) = (0, origin);
         Ok(())
     }
 
     /// Finishes handling a request. Other clients may commit changes before this session's next
     /// request, so that request needs a new read barrier.
-    pub fn end_call(&mut self) {
+    pub fn end_request(&mut self) {
         if self.freshness == Freshness::CaughtUp {
             self.freshness = Freshness::Unknown;
         }
@@ -114,7 +116,7 @@ impl Session {
 
     /// Returns whether the client of the current request has disconnected.
     pub fn is_canceled(&self) -> bool {
-        self.client.watched.is_canceled()
+        self.client.hooks.is_canceled()
     }
 
     /// Returns whether the session has no state worth keeping: no transaction, stored SQL or
@@ -151,7 +153,7 @@ impl Session {
         if self.is_canceled() {
             return Err(Failure::new("SQLITE_INTERRUPT", "client disconnected"));
         }
-        self.client.watched.complete_abort(connection);
+        self.client.hooks.complete_abort(connection);
         if self.is_lost(connection) {
             // The statement may refer to a table that was rolled back with the transaction.
             return prepare().map_err(|_| Failure::write_permit_lost());
@@ -160,7 +162,7 @@ impl Session {
         match prepare() {
             // Reaching the end of a script and ending a transaction do not require a leader.
             Ok(None) => Ok(None),
-            Ok(Some(prepared)) if matches!(prepared.seen.kind, Kind::Commit | Kind::RollBack) => {
+            Ok(Some(prepared)) if matches!(prepared.info.kind, Kind::Commit | Kind::RollBack) => {
                 Ok(Some(prepared))
             }
             prepared => caught_up.and(prepared),
@@ -185,9 +187,9 @@ impl Session {
         if self.has_written && !self.writes() {
             set_read_only(connection, true)?;
         }
-        self.client.watched.start_snapshot();
+        self.client.hooks.start_snapshot();
         let version = self.file.schema_version();
-        Ok(self.client.watched.move_to(connection, version)?)
+        Ok(self.client.hooks.refresh_schema(connection, version)?)
     }
 
     fn prepare_one<'a>(
@@ -195,7 +197,7 @@ impl Session {
         connection: &'a Connection,
         sql: &str,
     ) -> Result<Prepared<'a>, Failure> {
-        let prepare = || self.client.watched.prepare(connection, sql).map(Some);
+        let prepare = || self.client.hooks.prepare(connection, sql).map(Some);
         let prepared = self.prepare(connection, prepare);
         Ok(prepared
             .map_err(|failure| failure.suspect(&self.file))?
@@ -205,23 +207,23 @@ impl Session {
     /// Executes a statement, and replaces its error with a more specific error where possible.
     fn run<T: Default>(&mut self, prepared: Prepared<'_>, run: Run<'_, T>) -> Result<T, Failure> {
         self.admit(&prepared)?;
-        if prepared.seen.reads_earlier_changes && !self.has_change_count {
+        if prepared.info.reads_earlier_changes && !self.has_change_count {
             return Err(Failure::new("SQLITE_UNKNOWN", NO_CHANGES));
         }
-        let changes = prepared.seen.changes;
+        let changes = prepared.info.changes;
         let result = self.dispatch(prepared, run);
         self.has_change_count |= changes
             && result
                 .as_ref()
                 .err()
                 .is_none_or(|failure| failure.is_constraint);
-        let failure = |failure| self.client.watched.explain(failure).suspect(&self.file);
+        let failure = |failure| self.client.hooks.explain(failure).suspect(&self.file);
         result.map_err(failure)
     }
 
     /// Rejects all writes except deletions while the disk is full.
     fn admit(&self, prepared: &Prepared<'_>) -> Result<(), Failure> {
-        if !prepared.seen.writes || prepared.seen.kind != Kind::Plain {
+        if !prepared.info.writes || prepared.info.kind != Kind::Plain {
             return Ok(());
         }
         let sql = || prepared.statement.expanded_sql().unwrap_or_default();
@@ -237,24 +239,20 @@ impl Session {
         run: Run<'_, T>,
     ) -> Result<T, Failure> {
         let connection = prepared.connection;
-        let kind = prepared.seen.kind;
-        let writes = prepared.seen.writes;
-        let is_read_only = prepared.seen.is_read_only;
+        let kind = prepared.info.kind;
+        let writes = prepared.info.writes;
+        let is_read_only = prepared.info.is_read_only;
         let is_lost = self.is_lost(connection);
         let client = self.client.clone();
         let mut run = || {
-            if let Some(alter) = &prepared.seen.alter_column {
-                let alter = || {
-                    alter
-                        .run(connection, &client.watched)
-                        .map(|()| T::default())
-                };
+            if let Some(alter) = &prepared.info.alter_column {
+                let alter = || alter.run(connection, &client.hooks).map(|()| T::default());
                 return client.counters.preserve(connection, alter);
             }
             let result = client
-                .watched
+                .hooks
                 .in_transaction(connection, || run(&mut prepared));
-            if prepared.seen.changes {
+            if prepared.info.changes {
                 client.counters.reset();
             }
             result
@@ -307,7 +305,7 @@ impl Session {
             // Inside a transaction, SQLite rejects the statement.
             Kind::Vacuum if self.transaction.is_none() => {
                 self.check_writable()?;
-                vacuum::run(&self.service, &self.database, &client.watched).map(|()| T::default())
+                vacuum::run(&self.service, &self.database, &client.hooks).map(|()| T::default())
             }
             _ => self.read_or_write(connection, writes, &mut run),
         }
@@ -386,23 +384,23 @@ impl Session {
 
     fn begin_write(&mut self, connection: &Connection) -> Result<Writes, Failure> {
         self.check_writable()?;
-        let turn = self.service.acquire_write_permit(&self.file)?;
+        let permit = self.service.acquire_write_permit(&self.file)?;
         let settings = self.service.record(&self.database)?.settings;
         if !has_snapshot(connection) {
-            self.client.watched.start_snapshot();
+            self.client.hooks.start_snapshot();
         }
         self.has_written = true;
         set_read_only(connection, false)?;
         let pages = change::begin(connection, settings.max_count())?;
-        turn.begin_writing(&self.client.connection, connection.get_interrupt_handle());
-        Ok(Writes { turn, pages })
+        permit.begin_writing(&self.client.connection, connection.get_interrupt_handle());
+        Ok(Writes { permit, pages })
     }
 
     /// Ends the local transaction and replicates its changes.
     fn commit(&self, connection: &Connection, writes: Writes) -> Result<(), Failure> {
         let take = || take(connection, &self.file.frames, writes.pages);
         let written = self.client.counters.preserve(connection, take);
-        if !writes.turn.end_writing() {
+        if !writes.permit.end_writing() {
             return Err(Failure::write_permit_lost());
         }
         let (base, pages) = written?;
@@ -429,7 +427,7 @@ impl Statements for Session {
         let mut script = Script::new(&connection, sql);
         let mut next = || {
             client
-                .watched
+                .hooks
                 .prepare_next(&connection, || script.prepare_next())
         };
         while let Some(prepared) = self.prepare(&connection, &mut next)? {
@@ -463,7 +461,7 @@ impl Drop for Session {
         if !self.has_written
             && self
                 .client
-                .watched
+                .hooks
                 .is_unmodified_at(self.file.schema_version())
         {
             self.file.pool.put(self.client.clone(), Role::Reader);

@@ -9,7 +9,7 @@ use littleraft_test_support::until;
 use rusqlite::Connection;
 
 use crate::failure::Failure;
-use crate::fixtures::{TestDatabase, code, send_request};
+use crate::fixtures::{TestDatabase, code, query};
 use crate::statements::hrana::Statements;
 use crate::statements::session::Freshness;
 use crate::statements::streams::Streams;
@@ -36,16 +36,10 @@ fn write_after_an_outdated_read_is_rejected() {
     let database = TestDatabase::new();
     let mut client = database.session();
     assert_eq!(code(&mut client, "BEGIN"), None);
-    assert_eq!(
-        send_request(&mut client, "SELECT count(*) FROM t"),
-        Ok(vec![0])
-    );
+    assert_eq!(query(&mut client, "SELECT count(*) FROM t"), Ok(vec![0]));
     let inserted = code(&mut database.session(), "INSERT INTO t VALUES (1)");
     assert_eq!(inserted, None);
-    assert_eq!(
-        send_request(&mut client, "SELECT count(*) FROM t"),
-        Ok(vec![0])
-    );
+    assert_eq!(query(&mut client, "SELECT count(*) FROM t"), Ok(vec![0]));
     let late = code(&mut client, "INSERT INTO t SELECT 10 + count(*) FROM t");
     assert_eq!(late, Some("SQLITE_BUSY"));
     assert_eq!(code(&mut client, "ROLLBACK"), None);
@@ -79,7 +73,7 @@ fn deferred_foreign_keys_are_checked_at_commit() {
     ] {
         assert_eq!(code(&mut client, sql), None, "{sql}");
     }
-    assert_eq!(send_request(&mut client, "SELECT t FROM r"), Ok(vec![1]));
+    assert_eq!(query(&mut client, "SELECT t FROM r"), Ok(vec![1]));
 }
 
 #[test]
@@ -98,10 +92,7 @@ fn autocommit_statement_is_atomic() {
 fn stale_read_request_cannot_write() {
     let database = TestDatabase::new();
     let mut client = database.session_with(Freshness::Stale);
-    assert_eq!(
-        send_request(&mut client, "SELECT count(*) FROM t"),
-        Ok(vec![0])
-    );
+    assert_eq!(query(&mut client, "SELECT count(*) FROM t"), Ok(vec![0]));
     let written = code(&mut client, "INSERT INTO t VALUES (1)");
     assert_eq!(written, Some("SQLITE_READONLY"));
     assert!(database.rows().is_empty());
@@ -124,7 +115,7 @@ fn each_migration_statement_sees_the_previous_schema() {
 
 #[test]
 fn results_use_the_latest_schema() {
-    let results = TestDatabase::new().call(&[
+    let results = TestDatabase::new().pipeline(&[
         "ALTER TABLE t ADD COLUMN y",
         "SELECT * FROM t",
         "CREATE INDEX i ON t (y)",
@@ -155,7 +146,7 @@ fn read_waits_for_a_committed_but_unapplied_table() {
     let database = TestDatabase::new();
     let service = &database.service;
     // A leader performs one read barrier before it serves its first request.
-    database.call(&["SELECT 1"]);
+    database.pipeline(&["SELECT 1"]);
     let command = database.command("CREATE TABLE n (x)");
     // This lock keeps the replica from applying.
     let lock = Connection::open(&database.file().stored.path).expect("connection should open");
@@ -168,26 +159,26 @@ fn read_waits_for_a_committed_but_unapplied_table() {
     });
     let mut reader = database.session();
     let mut describer = database.session();
-    let (answers, answered) = mpsc::channel();
+    let (sender, responses) = mpsc::channel();
     thread::scope(|scope| {
         let sql = "SELECT x FROM n";
-        scope.spawn(|| answers.send(send_request(&mut reader, sql).map(drop)));
-        scope.spawn(|| answers.send(describer.describe(sql, |_| ())));
+        scope.spawn(|| sender.send(query(&mut reader, sql).map(drop)));
+        scope.spawn(|| sender.send(describer.describe(sql, |_| ())));
         scope.spawn(|| {
-            let code = database.call(&[sql])[0]["code"].clone();
-            answers.send(
+            let code = database.pipeline(&[sql])[0]["code"].clone();
+            sender.send(
                 code.is_null()
                     .then_some(())
                     .ok_or_else(Failure::write_permit_lost),
             )
         });
         // Any response before the lock is released would be stale.
-        let early = answered.recv_timeout(Duration::from_millis(300));
+        let early = responses.recv_timeout(Duration::from_millis(300));
         drop(lock);
         assert!(early.is_err(), "{early:?}");
     });
     assert_eq!(
-        Vec::from_iter(answered.try_iter()),
+        Vec::from_iter(responses.try_iter()),
         [Ok(()), Ok(()), Ok(())]
     );
 }
@@ -210,15 +201,12 @@ fn failed_statement_keeps_the_same_rows_as_sqlite() {
         "INSERT INTO u VALUES (8)",
         "COMMIT",
     ] {
-        let theirs = plain.execute_batch(sql).map_err(Failure::from);
-        assert_eq!(send_request(&mut client, sql).map(drop), theirs, "{sql}");
+        let expected = plain.execute_batch(sql).map_err(Failure::from);
+        assert_eq!(query(&mut client, sql).map(drop), expected, "{sql}");
         assert_eq!(client.is_autocommit(), plain.is_autocommit(), "{sql}");
     }
     let all = "SELECT x FROM u UNION ALL SELECT x FROM s ORDER BY x";
-    assert_eq!(
-        send_request(&mut database.session(), all),
-        Ok(vec![1, 2, 8])
-    );
+    assert_eq!(query(&mut database.session(), all), Ok(vec![1, 2, 8]));
 }
 
 #[test]
@@ -234,7 +222,7 @@ fn rolled_back_transaction_reports_busy_instead_of_a_missing_table() {
 #[test]
 fn only_row_changes_are_counted() {
     let database = TestDatabase::new();
-    database.call(&[
+    database.pipeline(&[
         "CREATE TABLE n (x)",
         "CREATE VIEW v AS SELECT 1",
         "CREATE VIRTUAL TABLE r USING rtree(id, a, b)",
@@ -245,8 +233,8 @@ fn only_row_changes_are_counted() {
         "SELECT * FROM r",
         "DROP TABLE r",
     ] {
-        let results = database.call(&["INSERT INTO t VALUES (1), (2)", sql]);
-        let counts = [0, 1].map(|at| results[at]["affected_row_count"].as_u64());
+        let results = database.pipeline(&["INSERT INTO t VALUES (1), (2)", sql]);
+        let counts = [0, 1].map(|index| results[index]["affected_row_count"].as_u64());
         assert_eq!(counts, [Some(2), Some(0)], "{sql}");
     }
 }
@@ -272,7 +260,7 @@ fn temporary_objects_are_denied() {
 #[test]
 fn explained_statement_is_not_executed() {
     let database = TestDatabase::new();
-    let results = database.call(&[
+    let results = database.pipeline(&[
         "EXPLAIN BEGIN IMMEDIATE",
         "INSERT INTO t VALUES (1)",
         "EXPLAIN DELETE FROM t",
@@ -303,8 +291,8 @@ fn runtime_corruption_is_reported_as_database_corrupt() {
         .execute_batch("PRAGMA wal_checkpoint(TRUNCATE)")
         .expect("checkpoint should succeed");
     let file = std::fs::File::options().write(true).open(path);
-    let rotted = file.and_then(|file| file.write_all_at(&[7; 100], 4096));
-    rotted.expect("file should be writable");
+    let corrupted = file.and_then(|file| file.write_all_at(&[7; 100], 4096));
+    corrupted.expect("file should be writable");
     let read = code(&mut database.session(), "SELECT x FROM t");
     assert_eq!(read, Some("DATABASE_CORRUPT"));
 }
@@ -314,11 +302,11 @@ fn idle_transaction_does_not_survive_its_state_machine() {
     let database = TestDatabase::new();
     let streams = Streams::new(10);
     let mut session = database.session();
-    send_request(&mut session, "BEGIN").unwrap();
-    send_request(&mut session, "SELECT x FROM t").unwrap();
+    query(&mut session, "BEGIN").unwrap();
+    query(&mut session, "SELECT x FROM t").unwrap();
     let baton = streams.put(session).unwrap();
     database.service.replica.stop().wait().unwrap();
-    let resumed = streams.take(&baton, database.default().id);
+    let resumed = streams.take(&baton, database.default_database().id);
     assert_eq!(
         resumed.err().map(|failure| failure.code),
         Some("STREAM_EXPIRED")
@@ -336,13 +324,13 @@ fn failed_statement_leaves_no_snapshot_behind() {
     let failing = "INSERT OR ROLLBACK INTO r VALUES (2, 1, 2), (3, 5, 2)";
     for round in 1..=3 {
         assert_eq!(code(&mut session, failing), Some("SQLITE_CONSTRAINT"));
-        database.call(&[failing, "INSERT INTO t VALUES (0)"]);
+        database.pipeline(&[failing, "INSERT INTO t VALUES (0)"]);
         assert_eq!(code(&mut other, "INSERT INTO t VALUES (0)"), None);
         assert_eq!(
-            database.call(&["INSERT INTO t VALUES (0)"])[0].get("message"),
+            database.pipeline(&["INSERT INTO t VALUES (0)"])[0].get("message"),
             None
         );
-        let count = send_request(&mut session, "SELECT count(*) FROM t");
+        let count = query(&mut session, "SELECT count(*) FROM t");
         assert_eq!(count, Ok(vec![3 * round]));
     }
 }

@@ -14,14 +14,14 @@ use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::statements::change;
 use crate::statements::client::{HookState, Kind, Prepared};
-use crate::statements::ffi::{has_broken_foreign_keys, set_last_insert_rowid};
+use crate::statements::ffi::{has_foreign_key_violations, set_last_insert_rowid};
 use crate::statements::hrana::{Run, Statements, Stream};
 use crate::statements::keywords::Verb;
-use crate::statements::request::Call;
+use crate::statements::request::ClientRequest;
 
 /// The timeout for a statement while other requests are waiting for the shared transaction to
 /// commit.
-const BUDGET: Duration = Duration::from_millis(50);
+const SHARED_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// Where a request is retried after it exits the shared transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,10 +40,10 @@ pub struct SharedTransaction<'a> {
     /// The connection.
     pub connection: &'a Connection,
     /// The limits and properties of its statements.
-    pub watched: &'a HookState,
+    pub hooks: &'a HookState,
     /// The database's statement timeout.
-    pub statement_max: Duration,
-    /// Whether the transaction contains only one call.
+    pub statement_timeout: Duration,
+    /// Whether the transaction contains only one request.
     pub is_alone: bool,
 }
 
@@ -56,7 +56,7 @@ pub struct SharedResponse {
     pub has_written: bool,
 }
 
-/// The state of a running call.
+/// The state of a running request.
 struct GroupMember<'a> {
     shared: SharedTransaction<'a>,
     stream: Stream,
@@ -74,31 +74,31 @@ struct GroupMember<'a> {
 impl SharedTransaction<'_> {
     /// Runs a request. SQLite may roll back the whole shared transaction, which leaves the
     /// connection in autocommit mode.
-    pub fn run(self, call: &Call) -> Result<SharedResponse, Exit> {
+    pub fn run(self, request: &ClientRequest) -> Result<SharedResponse, Exit> {
         // An interrupt rolls back every request in the shared transaction, so a client disconnect
         // interrupts a request only if that request runs alone.
-        let (caller, time) = if self.is_alone {
-            (Some(call.caller.clone()), self.statement_max)
+        let (caller, timeout) = if self.is_alone {
+            (Some(request.caller.clone()), self.statement_timeout)
         } else {
-            (None, self.statement_max.min(BUDGET))
+            (None, self.statement_timeout.min(SHARED_TIMEOUT))
         };
-        self.watched.set_interrupt(caller, time);
-        let mut guest = GroupMember {
+        self.hooks.set_interrupt(caller, timeout);
+        let mut member = GroupMember {
             shared: self,
-            stream: Stream::new(&self.database.traffic.statistics),
+            stream: Stream::new(&self.database.queues.statistics),
             in_transaction: false,
             is_read_only: false,
             is_writing: false,
             has_committed: false,
             exit: None,
         };
-        guest.own("SAVEPOINT call");
+        member.run_internal("SAVEPOINT call");
         set_last_insert_rowid(self.connection, 0);
-        let results = call.requests.dispatch(&mut guest);
-        guest.finish()?;
+        let results = request.body.dispatch(&mut member);
+        member.finish()?;
         Ok(SharedResponse {
             body: results.into_bytes(None),
-            has_written: guest.has_committed,
+            has_written: member.has_committed,
         })
     }
 }
@@ -106,7 +106,7 @@ impl SharedTransaction<'_> {
 impl GroupMember<'_> {
     /// Runs a savepoint statement. If the statement fails, the contents of the shared transaction
     /// are unknown, so the transaction is rolled back.
-    fn own(&mut self, sql: &str) {
+    fn run_internal(&mut self, sql: &str) {
         let connection = self.shared.connection;
         let run = || connection.prepare_cached(sql)?.execute([]);
         if !connection.is_autocommit() && run().is_err() {
@@ -128,9 +128,9 @@ impl GroupMember<'_> {
             self.leave(Exit::Session);
         }
         if self.exit.is_some() || self.is_writing {
-            self.own("ROLLBACK TO call");
+            self.run_internal("ROLLBACK TO call");
         }
-        self.own("RELEASE call");
+        self.run_internal("RELEASE call");
         self.exit.map_or(Ok(()), Err)
     }
 
@@ -139,20 +139,20 @@ impl GroupMember<'_> {
         mut prepared: Prepared<'_>,
         run: Run<'_, T>,
     ) -> Result<T, Failure> {
-        let seen = &prepared.seen;
+        let info = &prepared.info;
         let only_reads = self.in_transaction && self.is_read_only;
         let may_write = !self.has_committed && !only_reads;
-        match (seen.kind, self.in_transaction) {
+        match (info.kind, self.in_transaction) {
             (Kind::Begin, false) => {
-                (self.in_transaction, self.is_read_only) = (true, seen.is_read_only)
+                (self.in_transaction, self.is_read_only) = (true, info.is_read_only)
             }
             (Kind::Commit, true) => self.commit(),
             (Kind::RollBack, true) => self.roll_back(),
-            (Kind::Plain, _) if !seen.needs_own_connection && (may_write || !seen.writes) => {
-                self.is_writing |= seen.writes;
-                let watched = self.shared.watched;
+            (Kind::Plain, _) if !info.needs_own_connection && (may_write || !info.writes) => {
+                self.is_writing |= info.writes;
+                let hooks = self.shared.hooks;
                 let connection = self.shared.connection;
-                let result = watched.in_transaction(connection, || run(&mut prepared));
+                let result = hooks.in_transaction(connection, || run(&mut prepared));
                 drop(prepared);
                 self.after_statement(result.as_ref().err());
                 return result;
@@ -185,7 +185,7 @@ impl GroupMember<'_> {
 
     fn commit(&mut self) {
         // A row inserted by another client must not satisfy this client's foreign key constraint.
-        if self.is_writing && has_broken_foreign_keys(self.shared.connection) {
+        if self.is_writing && has_foreign_key_violations(self.shared.connection) {
             self.leave(Exit::Session);
         }
         self.has_committed |= self.is_writing;
@@ -194,7 +194,7 @@ impl GroupMember<'_> {
 
     fn roll_back(&mut self) {
         if self.is_writing {
-            self.own("ROLLBACK TO call");
+            self.run_internal("ROLLBACK TO call");
         }
         (self.in_transaction, self.is_writing) = (false, false);
     }
@@ -203,14 +203,12 @@ impl GroupMember<'_> {
 impl Statements for GroupMember<'_> {
     fn execute<T: Default>(&mut self, sql: &str, run: Run<'_, T>) -> Result<T, Failure> {
         let SharedTransaction {
-            connection,
-            watched,
-            ..
+            connection, hooks, ..
         } = self.shared;
         if let Some(exit) = self.exit {
             return Err(self.leave(exit));
         }
-        if connection.is_autocommit() || watched.is_canceled() {
+        if connection.is_autocommit() || hooks.is_canceled() {
             self.roll_back();
             let text =
                 "an earlier statement of this request was interrupted, or the client disconnected";
@@ -220,7 +218,7 @@ impl Statements for GroupMember<'_> {
         if !self.shared.is_alone && !Verb::of(sql).is_plain() {
             return Err(self.leave(Exit::Alone));
         }
-        match watched.prepare(connection, sql) {
+        match hooks.prepare(connection, sql) {
             Err(failure) if failure.is_corrupt() => Err(self.leave(Exit::Session)),
             Err(failure) if failure.code == "SQLITE_INTERRUPT" && !self.shared.is_alone => {
                 Err(self.leave(Exit::Alone))

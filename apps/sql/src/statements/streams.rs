@@ -48,7 +48,7 @@ impl Streams {
     }
 
     /// Enforces the idle timeouts. Never returns.
-    pub async fn watch(self: Arc<Self>, write_timeout: Duration) {
+    pub async fn expire_periodically(self: Arc<Self>, write_timeout: Duration) {
         let mut ticks = interval(INTERVAL);
         loop {
             ticks.tick().await;
@@ -92,7 +92,7 @@ impl Streams {
     /// Stores a session and returns its next baton. Returns `None` if the session has no state or
     /// its client has disconnected.
     pub fn put(&self, mut session: Session) -> Option<String> {
-        session.end_call();
+        session.end_request();
         if session.is_canceled() || session.is_pristine() {
             return None;
         }
@@ -102,10 +102,10 @@ impl Streams {
         // If the store is full, the session is dropped. The client still receives a baton, because
         // a client without a baton would send the rest of its transaction to a new session. To
         // leave room for other databases, a database never uses more slots than remain free.
-        let own = waiting
+        let same_database = waiting
             .values()
             .filter(|stream| stream.session.database.id == session.database.id);
-        if own.count() < self.max_count - waiting.len() {
+        if same_database.count() < self.max_count - waiting.len() {
             waiting.insert(baton.clone(), IdleStream { session, since });
         }
         Some(baton)

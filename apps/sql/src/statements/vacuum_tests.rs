@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::files::pages::PAGE_BYTES;
-use crate::fixtures::{TestDatabase, code, send_request};
+use crate::fixtures::{TestDatabase, code, query};
 use crate::statements::hrana::Statements;
 use crate::statements::session::Freshness;
 use crate::statements::vacuum;
@@ -20,12 +20,9 @@ fn vacuum_shrinks_the_file_and_keeps_row_ids() {
     for _ in 0..2 {
         let script = format!("{FILL};; /* compact */ vacuum main; DELETE FROM t WHERE rowid != 70");
         assert_eq!(client.execute_all(&script), Ok(()));
-        assert_eq!(database.call(&["VACUUM"])[0].get("code"), None);
+        assert_eq!(database.pipeline(&["VACUUM"])[0].get("code"), None);
         assert_eq!(database.file_bytes(), 2 * PAGE_BYTES as u64);
-        assert_eq!(
-            send_request(&mut client, "SELECT rowid FROM t"),
-            Ok(vec![70])
-        );
+        assert_eq!(query(&mut client, "SELECT rowid FROM t"), Ok(vec![70]));
         database.file().verify().unwrap();
     }
 }
@@ -39,15 +36,15 @@ fn reader_keeps_its_snapshot_during_vacuum() {
         Ok(())
     );
     assert_eq!(
-        database.call(&["DELETE FROM t", "VACUUM"])[1].get("code"),
+        database.pipeline(&["DELETE FROM t", "VACUUM"])[1].get("code"),
         None
     );
     assert_eq!(
-        send_request(&mut reader, "SELECT count(DISTINCT x) FROM t"),
+        query(&mut reader, "SELECT count(DISTINCT x) FROM t"),
         Ok(vec![100])
     );
     assert_eq!(code(&mut reader, "COMMIT"), None);
-    assert_eq!(send_request(&mut reader, "PRAGMA page_count"), Ok(vec![2]));
+    assert_eq!(query(&mut reader, "PRAGMA page_count"), Ok(vec![2]));
 }
 
 #[test]
@@ -66,9 +63,9 @@ fn vacuum_is_rejected_in_transactions_and_stale_reads() {
 fn vacuum_respects_the_statement_timeout() {
     let database = TestDatabase::new();
     assert_eq!(code(&mut database.session(), FILL), None);
-    let hooks = Arc::clone(&database.client().watched);
+    let hooks = Arc::clone(&database.client().hooks);
     hooks.set_interrupt(None, Duration::ZERO);
-    let result = vacuum::run(&database.service, &database.default(), &hooks);
+    let result = vacuum::run(&database.service, &database.default_database(), &hooks);
     assert_eq!(result.unwrap_err().code, "SQLITE_INTERRUPT");
 }
 
@@ -78,7 +75,7 @@ fn vacuum_does_not_replicate_corruption() {
     let mut client = database.session();
     let script = format!("{FILL}; DELETE FROM t; INSERT INTO t VALUES ('intact'); VACUUM");
     assert_eq!(client.execute_all(&script), Ok(()));
-    let before = database.default().expected();
+    let before = database.default_database().expected();
     let file = File::options()
         .write(true)
         .open(&database.file().stored.path)
@@ -86,5 +83,5 @@ fn vacuum_does_not_replicate_corruption() {
     file.write_all_at(b"broken", 2 * PAGE_BYTES as u64 - 6)
         .unwrap();
     assert_eq!(code(&mut client, "VACUUM"), Some("DATABASE_CORRUPT"));
-    assert_eq!(database.default().expected(), before);
+    assert_eq!(database.default_database().expected(), before);
 }

@@ -49,8 +49,8 @@ pub fn bind(
     Ok(())
 }
 
-fn invalid(what: String) -> Failure {
-    let text = format!("Arguments do not match SQL parameters: {what}");
+fn invalid(reason: String) -> Failure {
+    let text = format!("Arguments do not match SQL parameters: {reason}");
     Failure::new("ARGS_INVALID", text)
 }
 

@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use rusqlite::types::Value;
 use serde_json::json;
 
-use crate::fixtures::{TestDatabase, pipeline};
+use crate::fixtures::{TestDatabase, pipeline_body};
 
 const ENDPOINTS: [&str; 3] = ["/v2/pipeline", "/v3/pipeline", "/v3/cursor"];
 
@@ -131,7 +131,7 @@ fn infinite_reals_are_returned_as_numbers() {
     }
     let batch = json!({ "steps": [{ "stmt": { "sql": sql } }] });
     let body = json!({ "requests": [{ "type": "batch", "batch": batch }] });
-    for body in [body.to_string(), pipeline(&["SELECT 1.5", &sql])] {
+    for body in [body.to_string(), pipeline_body(&["SELECT 1.5", &sql])] {
         let (_, response) = database.send("POST", "/v2/pipeline", body);
         assert!(String::from_utf8_lossy(&response).contains(&expected.join(",")));
     }
@@ -206,7 +206,7 @@ fn parameter_in_a_script_is_rejected() {
 #[test]
 fn sql_with_a_nul_byte_is_rejected() {
     let database = TestDatabase::new();
-    database.call(&["INSERT INTO t VALUES (1)"]);
+    database.pipeline(&["INSERT INTO t VALUES (1)"]);
     for sql in ["DELETE FROM t\0 WHERE 0", "DELETE FROM t -- \0\n WHERE 0"] {
         for request in [
             json!({"type": "execute", "stmt": {"sql": sql}}),

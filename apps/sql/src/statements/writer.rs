@@ -22,14 +22,14 @@ use crate::state::receipts::Receipt;
 use crate::statements::change::{self, roll_back, take};
 use crate::statements::client::Client;
 use crate::statements::pool::Role;
-use crate::statements::request::Call;
-use crate::statements::request_queue::{Outcome, QueuedCall};
+use crate::statements::request::ClientRequest;
+use crate::statements::request_queue::{Outcome, QueuedRequest};
 use crate::statements::shared::{Exit, SharedResponse, SharedTransaction};
 
 /// The time after which no more requests are added to a shared transaction.
-const JOINING: Duration = Duration::from_millis(20);
+const GROUP_WINDOW: Duration = Duration::from_millis(20);
 /// The maximum total size of the responses in one entry's receipts.
-const ANSWERS_BYTES_MAX: usize = 2 << 20;
+const RESPONSES_BYTES_MAX: usize = 2 << 20;
 /// The maximum number of retries for a request that conflicts with changes from other replicas.
 const CONFLICTS_MAX: u32 = 10;
 
@@ -38,23 +38,27 @@ const CONFLICTS_MAX: u32 = 10;
 ///
 /// # Errors
 /// Returns an error if the transaction was not committed, or its outcome is unknown.
-pub async fn write(service: &Arc<Service>, database: &Arc<Database>, call: Arc<Call>) -> Outcome {
-    let (outcome, answered) = oneshot::channel();
-    let waiting = QueuedCall {
-        call,
+pub async fn write(
+    service: &Arc<Service>,
+    database: &Arc<Database>,
+    request: Arc<ClientRequest>,
+) -> Outcome {
+    let (outcome, receiver) = oneshot::channel();
+    let queued = QueuedRequest {
+        request,
         outcome,
         is_alone: false,
         conflicts: 0,
     };
-    if database.traffic.writes.add(waiting) {
+    if database.queues.writes.add(queued) {
         let writer = Writer {
             service: Arc::clone(service),
             database: Arc::clone(database),
         };
         spawn_blocking(move || writer.run());
     }
-    let outcome = answered.await;
-    database.traffic.pace_response().await;
+    let outcome = receiver.await;
+    database.queues.pace_response().await;
     outcome.map_err(Failure::unknown)?
 }
 
@@ -63,11 +67,11 @@ struct Writer {
     database: Arc<Database>,
 }
 
-/// The calls of one transaction.
+/// The requests of one transaction.
 #[derive(Default)]
 struct Group {
-    stayed: Vec<(QueuedCall, SharedResponse)>,
-    left: Vec<(QueuedCall, Exit)>,
+    completed: Vec<(QueuedRequest, SharedResponse)>,
+    exited: Vec<(QueuedRequest, Exit)>,
 }
 
 /// The result of the writer's local transaction, before it is proposed.
@@ -84,7 +88,7 @@ enum LocalOutcome {
 
 impl Writer {
     fn run(&self) {
-        let queue = &self.database.traffic.writes;
+        let queue = &self.database.queues.writes;
         while queue.has_more() {
             // Catch panics, so that the database is not left without a writer. After a panic, the
             // affected requests fail with an unknown outcome.
@@ -98,35 +102,40 @@ impl Writer {
     /// Fails if no transaction can be started.
     fn serve_group(&self) -> Result<(), Failure> {
         let file = self.database.open_verified()?;
-        let turn = self.service.acquire_write_permit(&file)?;
+        let permit = self.service.acquire_write_permit(&file)?;
         let client = file.connect(Role::Writer)?;
         let mut group = Group::default();
-        let ending = self.run_group(&file, &client, &turn, &mut group);
+        let local = self.run_group(&file, &client, &permit, &mut group);
         roll_back(&client.connection.lock());
         // If the state machine has preempted the writer, any statement may have been interrupted.
-        let ending = if turn.end_writing() {
-            ending?
+        let local = if permit.end_writing() {
+            local?
         } else {
             LocalOutcome::Failed(Failure::outdated())
         };
         file.pool.put(client, Role::Writer);
-        self.reroute(group.left);
-        self.end(&file, ending, group.stayed);
+        self.reroute(group.exited);
+        self.end(&file, local, group.completed);
         Ok(())
     }
 
-    fn end(&self, file: &OpenFile, ending: LocalOutcome, calls: Vec<(QueuedCall, SharedResponse)>) {
-        match ending {
+    fn end(
+        &self,
+        file: &OpenFile,
+        local: LocalOutcome,
+        requests: Vec<(QueuedRequest, SharedResponse)>,
+    ) {
+        match local {
             LocalOutcome::Written(base, pages) => {
-                let outcome = self.commit(file, base, pages, &calls);
-                self.answer(calls, &outcome);
+                let outcome = self.commit(file, base, pages, &requests);
+                self.respond(requests, &outcome);
             }
-            LocalOutcome::RolledBack => self.run_again(calls, |_| {}),
+            LocalOutcome::RolledBack => self.requeue(requests, |_| {}),
             // One of the requests may have caused the failure, so retry each request separately.
-            LocalOutcome::Failed(_) if calls.len() > 1 => {
-                self.run_again(calls, |queued| queued.is_alone = true)
+            LocalOutcome::Failed(_) if requests.len() > 1 => {
+                self.requeue(requests, |queued| queued.is_alone = true)
             }
-            LocalOutcome::Failed(failure) => self.answer(calls, &Err(failure)),
+            LocalOutcome::Failed(failure) => self.respond(requests, &Err(failure)),
         }
     }
 
@@ -134,27 +143,33 @@ impl Writer {
         &self,
         file: &OpenFile,
         client: &Client,
-        turn: &WritePermit,
+        permit: &WritePermit,
         group: &mut Group,
     ) -> Result<LocalOutcome, Failure> {
         let settings = self.service.record(&self.database)?.settings;
         let connection = client.connection.lock();
-        turn.begin_writing(&client.connection, connection.get_interrupt_handle());
+        permit.begin_writing(&client.connection, connection.get_interrupt_handle());
         let count = change::begin(&connection, settings.max_count())?;
-        client.watched.move_to(&connection, file.schema_version())?;
+        client
+            .hooks
+            .refresh_schema(&connection, file.schema_version())?;
         let base = Stamp::read(&connection)?.index;
         let shared = SharedTransaction {
             database: &self.database,
             connection: &connection,
-            watched: &client.watched,
-            statement_max: settings.statement_max(),
+            hooks: &client.hooks,
+            statement_timeout: settings.statement_timeout(),
             is_alone: false,
         };
-        self.run_calls(shared, group);
-        if connection.is_autocommit() && !group.left.is_empty() {
+        self.run_requests(shared, group);
+        if connection.is_autocommit() && !group.exited.is_empty() {
             return Ok(LocalOutcome::RolledBack);
         }
-        if group.stayed.iter().all(|(_, answer)| !answer.has_written) {
+        if group
+            .completed
+            .iter()
+            .all(|(_, response)| !response.has_written)
+        {
             return Ok(LocalOutcome::Written(base, Vec::new()));
         }
         Ok(match take(&connection, &file.frames, count) {
@@ -163,24 +178,24 @@ impl Writer {
         })
     }
 
-    fn run_calls(&self, mut shared: SharedTransaction<'_>, group: &mut Group) {
-        let queue = &self.database.traffic.writes;
+    fn run_requests(&self, mut shared: SharedTransaction<'_>, group: &mut Group) {
+        let queue = &self.database.queues.writes;
         let started_at = Instant::now();
         let mut next = queue.next_if(|_| true);
         shared.is_alone = next.as_ref().is_some_and(|queued| queued.is_alone) || queue.count() == 0;
-        while let Some(waiting) = next {
-            let term = waiting.call.origin.term;
-            match shared.run(&waiting.call) {
-                Ok(answer) => group.stayed.push((waiting, answer)),
-                Err(exit) => group.left.push((waiting, exit)),
+        while let Some(queued) = next {
+            let term = queued.request.origin.term;
+            match shared.run(&queued.request) {
+                Ok(response) => group.completed.push((queued, response)),
+                Err(exit) => group.exited.push((queued, exit)),
             }
             if shared.is_alone
                 || shared.connection.is_autocommit()
-                || started_at.elapsed() > JOINING
+                || started_at.elapsed() > GROUP_WINDOW
             {
                 return;
             }
-            next = queue.next_if(|queued| !queued.is_alone && queued.call.origin.term == term);
+            next = queue.next_if(|queued| !queued.is_alone && queued.request.origin.term == term);
         }
     }
 
@@ -189,16 +204,16 @@ impl Writer {
         file: &OpenFile,
         base: u64,
         pages: Vec<Page>,
-        calls: &[(QueuedCall, SharedResponse)],
+        requests: &[(QueuedRequest, SharedResponse)],
     ) -> Result<(), Failure> {
-        let Some((first, _)) = calls.first() else {
+        let Some((first, _)) = requests.first() else {
             return Ok(());
         };
         if let Some(change) = file.compare(base, pages)? {
-            let term = first.call.origin.term;
+            let term = first.request.origin.term;
             return self
                 .service
-                .commit(&self.database, change, term, receipts(calls));
+                .commit(&self.database, change, term, receipts(requests));
         }
         // No log entry is proposed, so a read barrier is needed to confirm that the requests saw
         // the latest state.
@@ -210,30 +225,38 @@ impl Writer {
         }
     }
 
-    fn answer(&self, calls: Vec<(QueuedCall, SharedResponse)>, outcome: &Result<(), Failure>) {
-        let is_overtaken = *outcome == Err(Failure::outdated());
-        let may_repeat = |entry: &(QueuedCall, SharedResponse)| {
-            is_overtaken && entry.0.conflicts < CONFLICTS_MAX
+    fn respond(
+        &self,
+        requests: Vec<(QueuedRequest, SharedResponse)>,
+        outcome: &Result<(), Failure>,
+    ) {
+        let is_outdated = *outcome == Err(Failure::outdated());
+        let may_retry = |entry: &(QueuedRequest, SharedResponse)| {
+            is_outdated && entry.0.conflicts < CONFLICTS_MAX
         };
-        let (again, ended): (Vec<_>, _) = calls.into_iter().partition(may_repeat);
-        self.run_again(again, |call| call.conflicts += 1);
-        for (call, answer) in ended {
-            call.end(outcome.clone().map(|()| Some(answer.body)));
+        let (retried, finished): (Vec<_>, _) = requests.into_iter().partition(may_retry);
+        self.requeue(retried, |queued| queued.conflicts += 1);
+        for (queued, response) in finished {
+            queued.end(outcome.clone().map(|()| Some(response.body)));
         }
     }
 
-    fn run_again(&self, calls: Vec<(QueuedCall, SharedResponse)>, change: fn(&mut QueuedCall)) {
-        let mut calls = Vec::from_iter(calls.into_iter().map(|(call, _)| call));
-        calls.iter_mut().for_each(change);
-        self.database.traffic.writes.put_back(calls.into_iter());
+    fn requeue(
+        &self,
+        requests: Vec<(QueuedRequest, SharedResponse)>,
+        change: fn(&mut QueuedRequest),
+    ) {
+        let mut requests = Vec::from_iter(requests.into_iter().map(|(queued, _)| queued));
+        requests.iter_mut().for_each(change);
+        self.database.queues.writes.put_back(requests.into_iter());
     }
 
-    fn reroute(&self, calls: Vec<(QueuedCall, Exit)>) {
-        for (mut call, exit) in calls.into_iter().rev() {
-            call.is_alone = true;
+    fn reroute(&self, requests: Vec<(QueuedRequest, Exit)>) {
+        for (mut queued, exit) in requests.into_iter().rev() {
+            queued.is_alone = true;
             match exit {
-                Exit::Alone => self.database.traffic.writes.put_back([call].into_iter()),
-                Exit::Session => call.end(Ok(None)),
+                Exit::Alone => self.database.queues.writes.put_back([queued].into_iter()),
+                Exit::Session => queued.end(Ok(None)),
             }
         }
     }
@@ -241,16 +264,16 @@ impl Writer {
 
 /// Returns the receipts for the forwarded requests. A request that wrote nothing needs no receipt,
 /// because it is safe to retry.
-fn receipts(calls: &[(QueuedCall, SharedResponse)]) -> Vec<Receipt> {
-    let mut room = ANSWERS_BYTES_MAX;
-    let receipt = |(waiting, answer): &(QueuedCall, SharedResponse)| {
-        let rest = room.checked_sub(answer.body.len());
-        room = rest.unwrap_or(room);
-        waiting
-            .call
+fn receipts(requests: &[(QueuedRequest, SharedResponse)]) -> Vec<Receipt> {
+    let mut remaining = RESPONSES_BYTES_MAX;
+    let receipt = |(queued, response): &(QueuedRequest, SharedResponse)| {
+        let rest = remaining.checked_sub(response.body.len());
+        remaining = rest.unwrap_or(remaining);
+        queued
+            .request
             .origin
-            .receipt(rest.map(|_| answer.body.clone()))
+            .receipt(rest.map(|_| response.body.clone()))
     };
-    let written = calls.iter().filter(|(_, answer)| answer.has_written);
+    let written = requests.iter().filter(|(_, response)| response.has_written);
     written.filter_map(receipt).collect()
 }

@@ -7,7 +7,7 @@ use std::thread;
 use littleraft_test_support::until;
 use serde_json::{Value, json};
 
-use crate::fixtures::{TestDatabase, send_request};
+use crate::fixtures::{TestDatabase, query};
 use crate::statements::queues::ClientQueues;
 
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
@@ -15,23 +15,23 @@ const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 F
 impl TestDatabase {
     /// Queues these requests for the writer in order. Returns their results and the number of log
     /// entries used.
-    fn together(&self, calls: &[&[&str]]) -> (Vec<Vec<Value>>, u64) {
+    fn run_as_group(&self, requests: &[&[&str]]) -> (Vec<Vec<Value>>, u64) {
         let commits = || self.service.commits.load(Ordering::Relaxed);
         let before = commits();
-        let database = self.default();
-        let turn = self
+        let database = self.default_database();
+        let permit = self
             .service
             .acquire_write_permit(&self.file())
-            .expect("turn should be available");
+            .expect("write permit should be available");
         let results = thread::scope(|scope| {
             let mut clients = Vec::new();
-            for call in calls {
-                clients.push(scope.spawn(|| self.call(call)));
+            for request in requests {
+                clients.push(scope.spawn(|| self.pipeline(request)));
                 until("the request is queued", || {
-                    database.traffic.writes.count() >= clients.len()
+                    database.queues.writes.count() >= clients.len()
                 });
             }
-            drop(turn);
+            drop(permit);
             Vec::from_iter(
                 clients
                     .into_iter()
@@ -42,22 +42,22 @@ impl TestDatabase {
     }
 
     fn numbers(&self, sql: &str) -> Vec<i64> {
-        send_request(&mut self.session(), sql).expect(sql)
+        query(&mut self.session(), sql).expect(sql)
     }
 }
 
 /// Returns the code of each request's first error.
-fn codes(calls: &[Vec<Value>]) -> Vec<Option<&str>> {
-    let code = calls
+fn codes(requests: &[Vec<Value>]) -> Vec<Option<&str>> {
+    let code = requests
         .iter()
         .map(|results| results.iter().find_map(|result| result["code"].as_str()));
     code.collect()
 }
 
 #[test]
-fn queued_calls_share_an_entry() {
+fn queued_requests_share_an_entry() {
     let database = TestDatabase::new();
-    database.call(&["CREATE UNIQUE INDEX i ON t (x)"]);
+    database.pipeline(&["CREATE UNIQUE INDEX i ON t (x)"]);
     // The writer adds requests to a transaction only for a short time, which a single preemption
     // can exceed.
     assert!((0..100).any(|_| entries_for_three_writes(&database) < 3));
@@ -65,8 +65,8 @@ fn queued_calls_share_an_entry() {
 
 /// Queues three requests that write rows and one that has no effect, and checks their results.
 fn entries_for_three_writes(database: &TestDatabase) -> u64 {
-    database.call(&["DELETE FROM t"]);
-    let (results, entries) = database.together(&[
+    database.pipeline(&["DELETE FROM t"]);
+    let (results, entries) = database.run_as_group(&[
         &["INSERT INTO t VALUES (1)"],
         &[
             "BEGIN",
@@ -84,10 +84,10 @@ fn entries_for_three_writes(database: &TestDatabase) -> u64 {
 }
 
 #[test]
-fn rollback_does_not_affect_other_calls() {
+fn rollback_does_not_affect_other_requests() {
     let database = TestDatabase::new();
-    database.call(&["CREATE TABLE s (x INTEGER) STRICT"]);
-    let (results, _) = database.together(&[
+    database.pipeline(&["CREATE TABLE s (x INTEGER) STRICT"]);
+    let (results, _) = database.run_as_group(&[
         &["INSERT INTO t VALUES (1)"],
         &[
             "BEGIN",
@@ -114,11 +114,11 @@ fn rollback_does_not_affect_other_calls() {
 #[test]
 fn foreign_key_is_not_satisfied_by_another_client() {
     let database = TestDatabase::new();
-    database.call(&[
+    database.pipeline(&[
         "CREATE TABLE parent (id INTEGER PRIMARY KEY)",
         "CREATE TABLE child (id REFERENCES parent (id) DEFERRABLE INITIALLY DEFERRED)",
     ]);
-    let (results, _) = database.together(&[
+    let (results, _) = database.run_as_group(&[
         &["INSERT INTO child VALUES (1)"],
         &[
             "BEGIN",
@@ -141,11 +141,11 @@ fn foreign_key_is_not_satisfied_by_another_client() {
 #[test]
 fn full_rollback_loses_only_its_own_rows() {
     let database = TestDatabase::new();
-    database.call(&[
+    database.pipeline(&[
         "CREATE UNIQUE INDEX i ON t (x)",
         "CREATE TRIGGER g AFTER INSERT ON t WHEN new.x = 13 BEGIN SELECT RAISE(ROLLBACK, 'no'); END",
     ]);
-    let (results, _) = database.together(&[
+    let (results, _) = database.run_as_group(&[
         &["INSERT INTO t VALUES (1)"],
         &["INSERT OR ROLLBACK INTO t VALUES (2), (2)"],
         &["INSERT INTO t VALUES (3)"],
@@ -160,8 +160,8 @@ fn full_rollback_loses_only_its_own_rows() {
 #[test]
 fn row_ids_and_change_counts_are_isolated() {
     let database = TestDatabase::new();
-    database.call(&["CREATE UNIQUE INDEX i ON t (x)"]);
-    let (results, _) = database.together(&[
+    database.pipeline(&["CREATE UNIQUE INDEX i ON t (x)"]);
+    let (results, _) = database.run_as_group(&[
         &["INSERT INTO t VALUES (1), (2)"],
         &["INSERT OR IGNORE INTO t VALUES (1)"],
         &["INSERT INTO t VALUES (10 + last_insert_rowid())"],
@@ -171,7 +171,7 @@ fn row_ids_and_change_counts_are_isolated() {
     assert_eq!(results[1][0]["affected_row_count"], 0);
     assert_eq!(codes(&results[2..]), [Some("SQLITE_UNKNOWN"); 2]);
     assert_eq!(database.rows(), [1, 2]);
-    let read = database.call(&["SELECT last_insert_rowid()"]);
+    let read = database.pipeline(&["SELECT last_insert_rowid()"]);
     assert_eq!(read[0]["code"], "SQLITE_UNKNOWN");
 }
 
@@ -179,9 +179,9 @@ fn row_ids_and_change_counts_are_isolated() {
 fn connection_settings_are_isolated() {
     let database = TestDatabase::new();
     let like = "INSERT INTO t VALUES ('a' LIKE 'A')";
-    database.together(&[&[like], &["PRAGMA case_sensitive_like = ON", like], &[like]]);
+    database.run_as_group(&[&[like], &["PRAGMA case_sensitive_like = ON", like], &[like]]);
     assert_eq!(database.rows(), [0, 1, 1]);
-    database.call(&["PRAGMA case_sensitive_like = ON"]);
+    database.pipeline(&["PRAGMA case_sensitive_like = ON"]);
     assert_eq!(database.numbers("SELECT 'a' LIKE 'A'"), [1]);
 }
 
@@ -195,10 +195,10 @@ fn slow_statement_runs_alone_until_its_timeout() {
             .0,
         200
     );
-    let for_a_while = format!("{ENDLESS} INSERT INTO t SELECT 2 FROM n WHERE i = 2000000 LIMIT 1");
+    let slow = format!("{ENDLESS} INSERT INTO t SELECT 2 FROM n WHERE i = 2000000 LIMIT 1");
     let endless = format!("{ENDLESS} INSERT INTO t SELECT count(*) FROM n");
     let insert = |row| format!("INSERT INTO t VALUES ({row})");
-    let (results, _) = database.together(&[&[&insert(1)], &[&endless], &[&insert(3)]]);
+    let (results, _) = database.run_as_group(&[&[&insert(1)], &[&endless], &[&insert(3)]]);
     assert_eq!(codes(&results), [None, Some("SQLITE_INTERRUPT"), None]);
     let config = json!({ "statement_timeout_ms": null }).to_string();
     assert_eq!(
@@ -207,7 +207,7 @@ fn slow_statement_runs_alone_until_its_timeout() {
             .0,
         200
     );
-    let (results, entries) = database.together(&[&[&insert(4)], &[&for_a_while]]);
+    let (results, entries) = database.run_as_group(&[&[&insert(4)], &[&slow]]);
     assert_eq!((codes(&results), entries), (vec![None, None], 2));
     assert_eq!(database.rows(), [1, 2, 3, 4]);
 }
@@ -216,21 +216,21 @@ fn slow_statement_runs_alone_until_its_timeout() {
 fn statement_cache_is_invalidated_by_schema_changes() {
     let database = TestDatabase::new();
     let insert: &[&str] = &["INSERT INTO t (x) VALUES (0)"];
-    database.together(&[insert, insert, insert]);
+    database.run_as_group(&[insert, insert, insert]);
     for _ in 0..3 {
-        database.call(&["SELECT * FROM t"]);
+        database.pipeline(&["SELECT * FROM t"]);
     }
     let mut other = database.session();
     for sql in [
         "ALTER TABLE t ADD COLUMN y",
         "CREATE TRIGGER g BEFORE INSERT ON t BEGIN UPDATE t SET y = changes() WHERE rowid = 1; END",
     ] {
-        send_request(&mut other, sql).expect(sql);
+        query(&mut other, sql).expect(sql);
     }
     // A cached statement would run the trigger with the change count of another client.
-    let (results, _) = database.together(&[insert, insert]);
+    let (results, _) = database.run_as_group(&[insert, insert]);
     assert_eq!(codes(&results), [Some("SQLITE_UNKNOWN"); 2]);
-    let results = database.call(&["SELECT * FROM t LIMIT 1"]);
+    let results = database.pipeline(&["SELECT * FROM t LIMIT 1"]);
     assert_eq!(results[0]["cols"][1]["name"], "y", "{results:?}");
 }
 
@@ -239,25 +239,25 @@ fn no_op_write_sees_the_latest_state() {
     let database = TestDatabase::new();
     let service = &database.service;
     // A leader performs one read barrier before it serves its first request.
-    database.call(&["SELECT 1"]);
+    database.pipeline(&["SELECT 1"]);
     // The entry is committed, but the replica cannot apply it yet.
     let command = database.command("INSERT INTO t VALUES (1)");
-    let (hold, held) = std::sync::mpsc::channel::<()>();
-    let _holding = service.replica.read_stale(move |_| held.recv());
+    let (resume, resumed) = std::sync::mpsc::channel::<()>();
+    let _read = service.replica.read_stale(move |_| resumed.recv());
     let _proposed = service.replica.propose(command);
     until("the entry is committed", || {
         let status = service.replica.status();
         status.committed > status.applied
     });
-    let statistics = database.default().traffic.statistics.clone();
+    let statistics = database.default_database().queues.statistics.clone();
     let update = "UPDATE t SET x = 2";
     let before = statistics.count();
     thread::scope(|scope| {
-        let call = scope.spawn(|| database.call(&[update]));
+        let request = scope.spawn(|| database.pipeline(&[update]));
         until("the statement has run", || statistics.count() > before);
-        drop(hold);
+        drop(resume);
         assert_eq!(
-            call.join().expect("client thread should not panic")[0]["affected_row_count"],
+            request.join().expect("client thread should not panic")[0]["affected_row_count"],
             1
         );
     });

@@ -15,9 +15,9 @@ fn run(sql: &Process, name: &str, statement: &str) -> Value {
     let body =
         json!({"requests": [{"type": "execute", "stmt": {"sql": statement}}, {"type": "close"}]});
     let (_, text) = sql.request(&format!("POST /dev/{name}/v2/pipeline"), &body.to_string());
-    let answer: Value = serde_json::from_str(&text).expect(&text);
-    assert_eq!(answer["results"][0]["type"], "ok", "{text}");
-    answer["results"][0]["response"]["result"]["rows"][0][0]["value"].clone()
+    let response: Value = serde_json::from_str(&text).expect(&text);
+    assert_eq!(response["results"][0]["type"], "ok", "{text}");
+    response["results"][0]["response"]["result"]["rows"][0][0]["value"].clone()
 }
 
 fn rows(sql: &Process, name: &str) -> Value {
@@ -119,20 +119,20 @@ fn archive_failure_is_reported_and_does_not_block_writes() {
     fs::write(cluster.path("archive"), "no directory").expect("file should be writable");
     let sql = &cluster.serve(&[])[0];
     create(sql, "ada");
-    let wait_for = |part: &str, read: &dyn Fn() -> String| {
+    let await_text = |part: &str, read: &dyn Fn() -> String| {
         eventually(|| {
             Some(read())
                 .filter(|text| text.contains(part))
                 .ok_or_else(read)
         })
     };
-    wait_for("nothing has been archived since", &|| sql.log());
+    await_text("nothing has been archived since", &|| sql.log());
     let metric = "\nlittle_raft_archive_lagging_since_timestamp_seconds ";
     let metrics = || sql.request("GET /metrics", "").1;
-    assert!(!wait_for(metric, &metrics).contains(&format!("{metric}0")));
+    assert!(!await_text(metric, &metrics).contains(&format!("{metric}0")));
 
     fs::remove_file(cluster.path("archive")).expect("file should exist");
-    wait_for(&format!("{metric}0"), &metrics);
+    await_text(&format!("{metric}0"), &metrics);
 }
 
 #[test]

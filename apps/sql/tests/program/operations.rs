@@ -35,8 +35,8 @@ fn requests_are_forwarded_with_peer_certificates() {
     for sql in &replicas {
         eventually(|| write(&connector(&dir, "server", Some("client")), sql));
         write(&Connector::default(), sql).unwrap_err();
-        for own in [None, Some("client")] {
-            let impostor = connector(&dir, "peer", own).with_protocol(b"little-raft-peer");
+        for identity in [None, Some("client")] {
+            let impostor = connector(&dir, "peer", identity).with_protocol(b"little-raft-peer");
             write(&impostor, sql).unwrap_err();
         }
     }
@@ -200,7 +200,8 @@ fn tokens_rotate_and_a_replica_without_one_serves_nothing() {
             let response = sql.exchange(&request);
             ensure(response.contains(r#""require_auth":true"#), response)
         });
-        let statuses = [old, new].map(|it| sql.status("GET /v1/policy", &["Host: localhost", it]));
+        let statuses =
+            [old, new].map(|header| sql.status("GET /v1/policy", &["Host: localhost", header]));
         assert_eq!(statuses, expected.map(Some));
         sql.terminate();
     }

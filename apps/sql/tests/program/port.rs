@@ -10,10 +10,14 @@ use crate::SQL;
 #[test]
 fn unknown_origins_and_hosts_are_rejected() {
     let sql = Process::start(SQL, &["--allow-host=db.test"]);
-    for call in ["POST /v2/pipeline", "PUT /file", "GET /file"] {
+    for request in ["POST /v2/pipeline", "PUT /file", "GET /file"] {
         let foreign = ["Host: localhost", "Origin: https://evil.test"];
-        assert_eq!(sql.status(call, &foreign), Some(403), "{call}");
-        assert_eq!(sql.status(call, &["Host: evil.test"]), Some(403), "{call}");
+        assert_eq!(sql.status(request, &foreign), Some(403), "{request}");
+        assert_eq!(
+            sql.status(request, &["Host: evil.test"]),
+            Some(403),
+            "{request}"
+        );
     }
     assert_eq!(sql.status("GET /v2", &["Host: db.test"]), Some(200));
 }
@@ -33,17 +37,17 @@ fn disconnect_is_detected_after_trailing_bytes() {
         "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
     let body = format!(r#"{{"requests":[{{"type":"sequence","sql":"{endless}"}}]}}"#);
     let length = body.len();
-    let call = format!("POST /v2/pipeline HTTP/1.1\r\nContent-Length: {length}\r\n\r\n{body}G");
-    let mut caller = sql.connect();
-    caller
-        .write_all(call.as_bytes())
+    let request = format!("POST /v2/pipeline HTTP/1.1\r\nContent-Length: {length}\r\n\r\n{body}G");
+    let mut stream = sql.connect();
+    stream
+        .write_all(request.as_bytes())
         .expect("request should be sent");
-    caller
+    stream
         .shutdown(Shutdown::Write)
         .expect("shutdown should succeed");
     // If the request had kept running, the client would receive a response when the statement timed
     // out.
-    let mut answer = String::new();
-    let _ = caller.read_to_string(&mut answer);
-    assert_eq!(answer, "");
+    let mut response = String::new();
+    let _ = stream.read_to_string(&mut response);
+    assert_eq!(response, "");
 }

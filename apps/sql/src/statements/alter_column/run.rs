@@ -129,7 +129,7 @@ impl AlterColumn {
             .as_str()
         {
             "ok" => Ok(()),
-            finding => Err(error(format!("cannot convert the rows: {finding}"))),
+            reason => Err(error(format!("cannot convert the rows: {reason}"))),
         }
     }
 

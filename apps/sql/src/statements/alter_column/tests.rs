@@ -1,6 +1,6 @@
 //! Tests of libSQL's `ALTER COLUMN`.
 
-use crate::fixtures::{TestDatabase, code, send_request};
+use crate::fixtures::{TestDatabase, code, query};
 use crate::statements::alter_column::AlterColumn;
 use crate::statements::hrana::Statements;
 
@@ -8,7 +8,7 @@ fn database_with(script: &str) -> TestDatabase {
     let database = TestDatabase::new();
     assert_eq!(database.session().execute_all(script), Ok(()));
     let check = "SELECT integrity_check = 'ok' FROM pragma_integrity_check";
-    assert_eq!(send_request(&mut database.session(), check), Ok(vec![1]));
+    assert_eq!(query(&mut database.session(), check), Ok(vec![1]));
     database
 }
 
@@ -20,7 +20,7 @@ fn drizzle_migration_takes_effect_on_open_connections() {
     assert_eq!(code(&mut other, "INSERT INTO t VALUES (7)"), None);
     let alter =
         r#"ALTER TABLE `t` ALTER COLUMN "x" TO "x" integer NOT NULL DEFAULT 7 REFERENCES p(id);"#;
-    for result in database.call(&["BEGIN", alter, "COMMIT"]) {
+    for result in database.pipeline(&["BEGIN", alter, "COMMIT"]) {
         assert_eq!(result.get("message"), None);
     }
     for sql in ["INSERT INTO t VALUES (NULL)", "INSERT INTO t VALUES (8)"] {
@@ -54,7 +54,7 @@ fn new_default_does_not_change_existing_rows() {
          ALTER TABLE t ALTER COLUMN y TO y DEFAULT 2; INSERT INTO t (x) VALUES (0)",
     );
     assert_eq!(
-        send_request(&mut database.session(), "SELECT y FROM t"),
+        query(&mut database.session(), "SELECT y FROM t"),
         Ok(vec![1, 2])
     );
 }
@@ -91,11 +91,8 @@ fn change_that_would_convert_values_is_rejected() {
     );
     let mut client = database.session();
     let alter = "ALTER TABLE p ALTER COLUMN k TO k TEXT UNIQUE";
-    let result = send_request(&mut client, alter);
-    assert_eq!(
-        send_request(&mut client, "SELECT count(k) FROM c"),
-        Ok(vec![1])
-    );
+    let result = query(&mut client, alter);
+    assert_eq!(query(&mut client, "SELECT count(k) FROM c"), Ok(vec![1]));
     assert!(result.unwrap_err().message.contains("would convert"));
     // SQLite stores this value as an integer, so it would become '7'.
     let real = "CREATE TABLE r (x REAL); INSERT INTO r VALUES (7.0)";
@@ -151,7 +148,7 @@ fn rejected_change_has_no_effect() {
         ("sqlite_stat1", "stat TO stat", "internal use"),
     ] {
         let sql = format!("ALTER TABLE {table} ALTER COLUMN {change}");
-        let failure = send_request(&mut client, &sql).expect_err(&sql);
+        let failure = query(&mut client, &sql).expect_err(&sql);
         assert!(failure.message.contains(reason), "{sql}: {failure}");
     }
     for sql in ["DELETE FROM sqlite_schema", "DELETE FROM f_data"] {
