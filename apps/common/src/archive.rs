@@ -75,7 +75,8 @@ impl<M: RawStateMachine> Clone for ArchiveHandle<M> {
 
 /// Raises the log retention of a replica with a durable state machine.
 pub fn raise_log_retention(config: &mut Config) {
-    (config.retained_entries, config.retained_bytes) = (None, Some(LOG_BYTES));
+    config.retained_entries = None;
+    config.retained_bytes = Some(LOG_BYTES);
 }
 
 /// Logs the archiver's messages and the library's warnings, such as a rejected peer, to standard

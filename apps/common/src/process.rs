@@ -134,7 +134,8 @@ async fn log_changes<M: RawStateMachine>(mut changes: StatusChanges<M>) {
         if let Some(reason) = NotReady::of_wait(&status) {
             WAITING_REPAIR.emit(format_args!("replica {id} is {reason}"));
         }
-        (leader, was_repairing) = (status.leader, repair.is_some());
+        leader = status.leader;
+        was_repairing = repair.is_some();
     }
 }
 

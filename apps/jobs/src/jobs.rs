@@ -145,7 +145,8 @@ impl Jobs {
     ) -> Option<u64> {
         let mut job = self.take_reserved(client, id)?;
         job.counters.releases = job.counters.releases.saturating_add(1);
-        (job.schedule.priority, job.schedule.delay) = (priority, delay);
+        job.schedule.priority = priority;
+        job.schedule.delay = delay;
         self.insert(id, job, initial_state(now, delay));
         Some(id)
     }

@@ -186,7 +186,8 @@ mod tests {
         // DER omits a flag that is false, but some CAs encode it anyway.
         let extension = [SEQUENCE, 3, BOOLEAN, 1, FALSE];
         let extension = rcgen::CustomExtension::from_oid_content(&[2, 5, 29, 19], extension.into());
-        (client.is_ca, client.custom_extensions) = (IsCa::NoCa, vec![extension]);
+        client.is_ca = IsCa::NoCa;
+        client.custom_extensions = vec![extension];
         let leaf = client.signed_by(&key, &ca).unwrap();
         let leaf = &leaf.der()[..];
         let flag = content(leaf, SEQUENCE).and_then(flag).unwrap();

@@ -28,7 +28,8 @@ pub fn format(query: &str) -> Result<String, QueryError> {
         }
         out.push_str(token);
         is_in_selector = token == "{" || is_in_selector && token != "}";
-        (previous, had_space) = (token, has_space);
+        previous = token;
+        had_space = has_space;
     }
     Ok(out)
 }

@@ -39,7 +39,8 @@ pub fn translate(mut go: &str) -> String {
                     .find(|prefix| go.starts_with(prefix));
                 let start = start.unwrap_or_default();
                 out.push_str(&format!("[{}", start.replace(']', r"\]")));
-                (go, is_in_class) = (&go[start.len()..], true);
+                go = &go[start.len()..];
+                is_in_class = true;
             }
             ("]", true) => {
                 out.push(']');

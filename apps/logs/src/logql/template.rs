@@ -23,10 +23,12 @@ impl Template {
             let unclosed = QueryError::Invalid("a template action must end with }}");
             (action, rest) = action.split_once("}}").ok_or(unclosed)?;
             if let Some(inner) = action.strip_prefix("- ") {
-                (text, action) = (text.trim_end(), inner);
+                text = text.trim_end();
+                action = inner;
             }
             if let Some(inner) = action.strip_suffix(" -") {
-                (action, rest) = (inner, rest.trim_start());
+                action = inner;
+                rest = rest.trim_start();
             }
             parts.extend([Part::Text(text.to_owned()), Part::action(action.trim())?]);
         }

@@ -223,7 +223,8 @@ impl Logs {
             }
             // Most queries need only the newest part. Queries that need more parts are I/O-bound,
             // so the number of concurrent reads is increased gradually.
-            (rest, concurrency) = (later, CONCURRENCY_MAX.min(2 * concurrency));
+            rest = later;
+            concurrency = CONCURRENCY_MAX.min(2 * concurrency);
         }
         check_canceled(is_canceled).map(|()| found)
     }

@@ -65,7 +65,8 @@ impl RunningCopy {
         for number in changed.range(..=view.count) {
             self.file.write(&view.page(*number)?)?;
         }
-        (self.file.stamp, self.file.count) = (view.stamp, view.count);
+        self.file.stamp = view.stamp;
+        self.file.count = view.count;
         Ok(())
     }
 }

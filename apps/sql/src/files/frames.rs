@@ -81,7 +81,8 @@ impl Frames {
                 }
                 pages.push(page);
             }
-            (block, skipped) = (block + 1, 0);
+            block += 1;
+            skipped = 0;
         }
     }
 }

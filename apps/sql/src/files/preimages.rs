@@ -43,7 +43,8 @@ impl Preimages {
         if self.failure.is_none()
             && let Err(error) = numbers.try_for_each(|number| self.save_page(connection, number))
         {
-            (self.file, self.failure) = (None, Some(error));
+            self.file = None;
+            self.failure = Some(error);
         }
     }
 

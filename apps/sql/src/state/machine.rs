@@ -141,7 +141,8 @@ impl Machine {
             Action::RequireToken(is_required) | Action::InitializePolicy(is_required) => {
                 let policy = &mut self.shared.catalog.lock().requires_token;
                 if policy.is_none() || matches!(action, Action::RequireToken(_)) {
-                    (*policy, self.is_flush_due) = (Some(is_required), true);
+                    *policy = Some(is_required);
+                    self.is_flush_due = true;
                 }
                 Outcome::Applied
             }
@@ -220,11 +221,9 @@ impl Machine {
             return Ok(Outcome::Missing(source));
         };
         let source = (record.id, source.as_str());
-        (
-            record.id,
-            record.settings.token,
-            record.settings.previous_token,
-        ) = (id, None, None);
+        record.id = id;
+        record.settings.token = None;
+        record.settings.previous_token = None;
         self.add(name, record, settings, Some(source))
     }
 
@@ -392,7 +391,8 @@ impl DurableStateMachine for Machine {
                 staged: self.staged.progress,
             };
             self.flusher.flush(state, self.staged.earlier_files()?);
-            (self.unflushed, self.is_flush_due) = ((upto.index, 0), false);
+            self.unflushed = (upto.index, 0);
+            self.is_flush_due = false;
             self.flushed_activations = activations;
         }
         self.flusher.check()

@@ -275,7 +275,8 @@ impl HookState {
     /// when `caller` disconnects.
     pub fn set_interrupt(&self, caller: Option<Caller>, statement_timeout: Duration) {
         let mut state = self.0.lock();
-        (state.caller, state.statement_timeout) = (caller, statement_timeout);
+        state.caller = caller;
+        state.statement_timeout = statement_timeout;
     }
 
     /// Returns a progress handler that interrupts the client's statements.
@@ -287,7 +288,8 @@ impl HookState {
     /// Records that the next statement takes a new snapshot.
     pub fn start_snapshot(&self) {
         let mut state = self.0.lock();
-        (state.snapshot_started, state.is_aborted) = (Instant::now(), false);
+        state.snapshot_started = Instant::now();
+        state.is_aborted = false;
     }
 
     /// Interrupts the client's statements if their snapshot is older than `age`. Returns whether
@@ -340,7 +342,8 @@ impl HookState {
     /// statements enabled.
     pub fn for_client<T>(&self, work: impl FnOnce() -> T) -> T {
         let mut state = self.0.lock();
-        (state.deadline, state.is_client) = (Instant::now() + state.statement_timeout, true);
+        state.deadline = Instant::now() + state.statement_timeout;
+        state.is_client = true;
         let temp = state.temp.clone();
         drop(state);
         let result = temp.charge(|| memory::limited(work));
@@ -463,7 +466,8 @@ impl HookState {
             info.writes |= !statement.readonly();
         }
         if alter_column.is_some() {
-            (info.writes, info.needs_own_connection) = (true, true);
+            info.writes = true;
+            info.needs_own_connection = true;
             info.alter_column = alter_column;
         } else if info.writes
             && !info.changes
@@ -524,7 +528,8 @@ impl State {
             }
             AuthAction::Savepoint { .. } => info.kind = Kind::Savepoint,
             AuthAction::Insert { table_name } if is_direct && !is_schema(table_name) => {
-                (info.inserts, info.changes) = (true, true);
+                info.inserts = true;
+                info.changes = true;
             }
             AuthAction::Delete { table_name } | AuthAction::Update { table_name, .. }
                 if is_direct && !is_schema(table_name) =>
@@ -549,7 +554,8 @@ impl State {
             | AuthAction::Pragma {
                 pragma_name: name, ..
             } if name.eq_ignore_ascii_case("optimize") => {
-                (info.writes, info.needs_own_connection) = (true, true);
+                info.writes = true;
+                info.needs_own_connection = true;
             }
             AuthAction::Pragma {
                 pragma_value: Some(_),

@@ -115,7 +115,8 @@ unsafe impl VTabCursor for Cursor {
                 "generate_series() requires a start value".into(),
             ));
         }
-        (self.arguments, self.value) = (DEFAULT_ARGUMENTS, None);
+        self.arguments = DEFAULT_ARGUMENTS;
+        self.value = None;
         let positions = (0..3).filter(|argument| given & (1 << argument) != 0);
         for (position, value) in positions.zip(values.iter()) {
             self.arguments[position] = match value {

@@ -102,7 +102,8 @@ impl Session {
             .settings
             .statement_timeout();
         self.client.hooks.set_interrupt(Some(caller), timeout);
-        (self.stream.response_bytes, self.origin) = (0, origin);
+        self.stream.response_bytes = 0;
+        self.origin = origin;
         Ok(())
     }
 

@@ -144,7 +144,8 @@ impl GroupMember<'_> {
         let may_write = !self.has_committed && !only_reads;
         match (info.kind, self.in_transaction) {
             (Kind::Begin, false) => {
-                (self.in_transaction, self.is_read_only) = (true, info.is_read_only)
+                self.in_transaction = true;
+                self.is_read_only = info.is_read_only;
             }
             (Kind::Commit, true) => self.commit(),
             (Kind::RollBack, true) => self.roll_back(),
@@ -189,14 +190,16 @@ impl GroupMember<'_> {
             self.leave(Exit::Session);
         }
         self.has_committed |= self.is_writing;
-        (self.in_transaction, self.is_writing) = (false, false);
+        self.in_transaction = false;
+        self.is_writing = false;
     }
 
     fn roll_back(&mut self) {
         if self.is_writing {
             self.run_internal("ROLLBACK TO call");
         }
-        (self.in_transaction, self.is_writing) = (false, false);
+        self.in_transaction = false;
+        self.is_writing = false;
     }
 }
 
