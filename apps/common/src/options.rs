@@ -30,8 +30,8 @@ pub struct ReplicaOptions {
     pub id: u64,
     /// IDs and peer addresses of the initial replicas, such as 1=10.0.0.1:7000,2=10.0.0.2:7000. A
     /// new cluster starts once all of them are running
-    #[arg(long, value_delimiter = ',', value_parser = parse_member, default_value = DEFAULT_MEMBERS)]
-    #[arg(help_heading = "Cluster")]
+    #[arg(long, value_delimiter = ',', value_parser = parse_member)]
+    #[arg(default_value = DEFAULT_MEMBERS, help_heading = "Cluster")]
     pub members: Vec<(u64, String)>,
     /// Name that keeps this cluster apart from others that use or have used the same addresses. Use
     /// the same value on all replicas. It is not a secret

@@ -76,8 +76,8 @@ pub struct RestoreOptions {
     #[arg(long, default_value_t = 1, help_heading = "New cluster")]
     pub id: u64,
     /// IDs and peer addresses of all replicas of the new cluster. Pass the same value to `serve`
-    #[arg(long, value_delimiter = ',', value_parser = parse_member, default_value = DEFAULT_MEMBERS)]
-    #[arg(help_heading = "New cluster")]
+    #[arg(long, value_delimiter = ',', value_parser = parse_member)]
+    #[arg(default_value = DEFAULT_MEMBERS, help_heading = "New cluster")]
     pub members: Vec<(u64, String)>,
     /// Token of the new cluster. Pass the same value to `serve`
     #[arg(long, value_name = "NAME", help_heading = "New cluster")]

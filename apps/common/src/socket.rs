@@ -28,8 +28,9 @@ pub fn raise_file_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(FILES_MAX)
 }
 
-/// Returns the address to bind for a configured one. As in etcd, `0.0.0.0` also accepts IPv6, unless
-/// the host lacks IPv6 or keeps the two protocols on separate sockets (`net.ipv6.bindv6only`).
+/// Returns the address to bind for a configured one. As in etcd, `0.0.0.0` also accepts IPv6,
+/// unless the host lacks IPv6 or keeps the two protocols on separate sockets
+/// (`net.ipv6.bindv6only`).
 pub fn dual_stack(address: SocketAddr) -> SocketAddr {
     let is_supported = || {
         let socket = Socket::new(Domain::IPV6, Type::STREAM, None);

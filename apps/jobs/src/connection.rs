@@ -272,8 +272,8 @@ impl Connection {
         )
     }
 
-    /// Proposes a command for one job. Responds with `success`, or with `NOT_FOUND` if the job is not
-    /// available to this client.
+    /// Proposes a command for one job. Responds with `success`, or with `NOT_FOUND` if the job is
+    /// not available to this client.
     async fn execute(&self, command: Command, success: &str) -> Result<EncodedResponse, Failure> {
         let found = self.service.propose(command).await?;
         Ok(found.map_or_else(not_found, |_| line(success)))

@@ -58,8 +58,8 @@ impl JobState {
 /// The event counters of a job. All counters saturate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobCounters {
-    /// The number of times the job was reserved, excluding reservations that ended because a replica
-    /// failed.
+    /// The number of times the job was reserved, excluding reservations that ended because a
+    /// replica failed.
     pub reserves: u32,
     /// The number of times that the job's time to run (TTR) expired.
     pub timeouts: u32,

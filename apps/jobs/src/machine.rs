@@ -88,7 +88,7 @@ pub struct Machine {
 /// same state.
 #[derive(Clone, Debug, Default)]
 pub struct LocalState {
-    /// Answers the other replicas' queries about disk space.
+    /// Handles the other replicas' queries about disk space.
     pub disk: DiskSpace,
     /// Wakes the clients that are waiting for a job.
     pub availability: watch::Sender<Availability>,

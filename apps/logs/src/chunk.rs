@@ -51,8 +51,8 @@ impl Chunk {
         matches!(self.content, ChunkLocation::Memory(_))
     }
 
-    /// Returns `true` if no line has a metadata name that matches `predicate`, and `false` if a line
-    /// may have such a name.
+    /// Returns `true` if no line has a metadata name that matches `predicate`, and `false` if a
+    /// line may have such a name.
     pub fn has_no_metadata(&self, predicate: impl Fn(&str) -> bool) -> bool {
         let names = self.metadata.as_ref();
         names.is_some_and(|names| !names.iter().any(|name| predicate(name)))

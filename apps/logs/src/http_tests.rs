@@ -115,7 +115,9 @@ async fn metadata_does_not_create_streams() {
     let query = "query_range?query={app=%22mail%22}|trace_id=%227%22";
     let response = client.get(query).await;
     let expected = json!([{
-        "stream": { "app": "mail", "service_name": "mail", "detected_level": "unknown", "trace_id": "7" },
+        "stream": {
+            "app": "mail", "service_name": "mail", "detected_level": "unknown", "trace_id": "7",
+        },
         "values": [[(now - 2).to_string(), "7"]],
     }]);
     assert_eq!(response["data"]["result"], expected);

@@ -268,7 +268,9 @@ async fn read_detects_a_disconnected_client() {
         Ok(())
     };
     tokio::select! {
-        read = client.service.read(Tenants::default(), inspect) => panic!("read finished too early: {read:?}"),
+        read = client.service.read(Tenants::default(), inspect) => {
+            panic!("read finished too early: {read:?}")
+        }
         is_canceled = started => assert_eq!(is_canceled, Ok(false)),
     }
     resume.send(()).unwrap();

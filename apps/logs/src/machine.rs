@@ -103,7 +103,7 @@ pub struct Machine {
 /// state machine is reopened after a repair.
 #[derive(Clone)]
 pub struct LocalState {
-    /// Answers the other replicas' queries about disk space.
+    /// Handles the other replicas' queries about disk space.
     pub disk: DiskSpace,
     /// Publishes new lines.
     pub new_lines: broadcast::Sender<Arc<[Line]>>,

@@ -219,7 +219,10 @@ mod tests {
 
     #[test]
     fn json_and_protobuf_decode_identically() {
-        let json = br#"{"streams": [{"stream": {"app": "mail"}, "values": [["5000000007", "sent"], ["6000000000", "lost", {"trace.id": "9", "app": "x"}]]}]}"#;
+        let json = br#"{"streams": [{"stream": {"app": "mail"}, "values": [
+            ["5000000007", "sent"],
+            ["6000000000", "lost", {"trace.id": "9", "app": "x"}]
+        ]}]}"#;
         let entry = |seconds, nanos, line: &str, structured_metadata| EntryAdapter {
             timestamp: Some(Timestamp { seconds, nanos }),
             line: line.into(),

@@ -89,7 +89,8 @@ impl Rejections {
             let time = time.to_rfc3339_opts(SecondsFormat::Nanos, true);
             let labels = labels.to_string();
             self.first.push(format!(
-                "entry with timestamp {time} ignored, reason: '{reason}' for stream: {labels:.LABEL_CHARS_MAX$}"
+                "entry with timestamp {time} ignored, reason: '{reason}' for stream: \
+                 {labels:.LABEL_CHARS_MAX$}"
             ));
         }
         false

@@ -1,5 +1,5 @@
-//! Repairs invalid text in a request, so that one line cannot fail the others. Each invalid sequence
-//! becomes U+FFFD.
+//! Repairs invalid text in a request, so that one line cannot fail the others. Each invalid
+//! sequence becomes U+FFFD.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;

@@ -115,8 +115,8 @@ pub async fn check(State(users): State<Arc<Users>>, mut request: Request, next: 
         return next.run(request).await;
     }
     let challenge = [(header::WWW_AUTHENTICATE, "Basic realm=\"logs\"")];
-    let reason = "authentication required: use Basic credentials from the user file, or a password as a \
-         bearer token\n";
+    let reason = "authentication required: use Basic credentials from the user file, or a \
+        password as a bearer token\n";
     (StatusCode::UNAUTHORIZED, challenge, reason).into_response()
 }
 

@@ -30,7 +30,8 @@ pub fn generate(dir: &Path, names: &[&str]) {
     }
 }
 
-/// Returns a client that trusts the certificate named `trusted`, and presents the one named `identity`.
+/// Returns a client that trusts the certificate named `trusted`, and presents the one named
+/// `identity`.
 pub fn connector(dir: &Path, trusted: &str, identity: Option<&str>) -> Connector {
     let path = |name, extension| dir.join(format!("{name}.{extension}"));
     let identity = identity.map(|name| (path(name, "pem"), path(name, "key")));

@@ -29,7 +29,7 @@ const FULL: &[u8] = b"full";
 pub(super) type Reports = HashMap<ReplicaId, Instant>;
 
 impl DiskSpace {
-    /// Answers another replica's query. Call this from [`RawStateMachine::handle_query`].
+    /// Handles another replica's query. Call this from [`RawStateMachine::handle_query`].
     pub fn handle_query(&self, query: &LeaderQuery) -> Bytes {
         if query.query == FULL {
             self.0

@@ -28,7 +28,8 @@ pub const ARCHIVE_GAUGES: &[ArchiveGauge] = &[
     },
     ArchiveGauge {
         name: "little_raft_archive_is_maintenance_failing",
-        help: "1 if this member repeatedly fails to archive snapshots or delete objects, otherwise 0.",
+        help: "1 if this member repeatedly fails to archive snapshots or delete objects, \
+            otherwise 0.",
         value: |status| status.maintenance_error.is_some().into(),
     },
     ArchiveGauge {

@@ -77,7 +77,8 @@ impl RecoverOptions {
     }
 
     /// Prints the complete `command` that performs the recovery, and its consequences. Each of the
-    /// additional `flags` starts with a space, and each list item in `consequences` ends with a newline.
+    /// additional `flags` starts with a space, and each list item in `consequences` ends with a
+    /// newline.
     ///
     /// # Errors
     /// Returns an error if the output cannot be written.

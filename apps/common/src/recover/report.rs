@@ -18,7 +18,9 @@ pub(super) fn compare_with_archive(
     restore: &str,
 ) -> Result<String, ArchiveError> {
     let Some(archive) = archive else {
-        return Ok("  archive:    not compared; if there is one, pass --archive-url, because it may be newer\n".into());
+        let line = "  archive:    not compared; if there is one, pass --archive-url, because it \
+            may be newer\n";
+        return Ok(line.into());
     };
     let contents = archive.contents()?;
     let entry = archive.last_entry(survivor.cluster)?;

@@ -35,7 +35,11 @@ pub enum LoadError {
     #[error(transparent)]
     File(#[from] FileError),
     /// The certificate is invalid or does not match the key.
-    #[error("cannot use the certificate in {} with its key: {reason}{}", path.display(), unsupported_hint(reason).unwrap_or_default())]
+    #[error(
+        "cannot use the certificate in {} with its key: {reason}{}",
+        path.display(),
+        unsupported_hint(reason).unwrap_or_default()
+    )]
     Identity {
         /// The file with the certificate.
         path: PathBuf,

@@ -26,8 +26,8 @@ pub enum LimitError {
     SeriesPoints,
     /// There are too many series.
     #[error(
-        "too many points in all series (limit: {TOTAL_POINTS_MAX}); increase the step, or aggregate \
-         with `sum by (...)`"
+        "too many points in all series (limit: {TOTAL_POINTS_MAX}); increase the step, or \
+         aggregate with `sum by (...)`"
     )]
     TotalPoints,
     /// The labels of the series are too large.

@@ -58,7 +58,8 @@ impl Grouping {
         labels.filter(|name| self.includes(name))
     }
 
-    /// Returns the grouping key for an entry. As in Loki, an empty label differs from a missing one.
+    /// Returns the grouping key for an entry. As in Loki, an empty label differs from a missing
+    /// one.
     pub fn entry_key(&self, entry: &Entry<'_>) -> Labels {
         let label = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         match self {

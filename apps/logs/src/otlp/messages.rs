@@ -1,5 +1,6 @@
 //! The OTLP log messages, limited to the fields that are used. Names and tags follow the OTLP
-//! specification. Strings are decoded as bytes, because one invalid string must not fail the request.
+//! specification. Strings are decoded as bytes, because one invalid string must not fail the
+//! request.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

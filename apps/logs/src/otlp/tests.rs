@@ -122,9 +122,16 @@ fn resource_attributes_split_into_labels_and_metadata() {
         json!({ "service_name": "shop", "k8s_pod_name": "shop-7" })
     );
     let metadata = json!({
-        "container_name": "no label", "host_name": "one", "http_request_method": "GET", "key_2fa": "on",
-        "observed_timestamp": "6", "scope_name": "orders", "service_name_extracted": "other",
-        "severity_number": "9", "severity_text": "INFO", "trace_id": "000102030405060708090a0b0c0d0e0f",
+        "container_name": "no label",
+        "host_name": "one",
+        "http_request_method": "GET",
+        "key_2fa": "on",
+        "observed_timestamp": "6",
+        "scope_name": "orders",
+        "service_name_extracted": "other",
+        "severity_number": "9",
+        "severity_text": "INFO",
+        "trace_id": "000102030405060708090a0b0c0d0e0f",
     });
     assert_eq!(json!(lines[0].metadata), metadata);
 }

@@ -269,8 +269,8 @@ impl OpenFile {
         }
     }
 
-    /// Returns the set of pages in which [`main_file`](Self::main_file) may differ from the current state
-    /// of the database. Later changes add their pages to this set.
+    /// Returns the set of pages in which [`main_file`](Self::main_file) may differ from the current
+    /// state of the database. Later changes add their pages to this set.
     ///
     /// # Errors
     /// Returns an error if the WAL index cannot be read.

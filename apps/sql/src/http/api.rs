@@ -18,8 +18,8 @@ pub const READS: HeaderName = HeaderName::from_static("x-little-raft-reads");
 
 /// The settings of the HTTP API.
 pub struct ApiOptions {
-    /// The operator tokens, which grant access to all databases and to the management API. The first
-    /// one is sent to other replicas. If there are none, no authentication is required.
+    /// The operator tokens, which grant access to all databases and to the management API. The
+    /// first one is sent to other replicas. If there are none, no authentication is required.
     pub tokens: Vec<String>,
     /// The domain whose subdomains select databases.
     pub domain: Option<String>,

@@ -197,8 +197,8 @@ fn settings(api: &Api, body: &[u8]) -> Result<NewSettings, Failure> {
 
 fn check_token(api: &Api, token: &str) -> Result<(), Failure> {
     if api.options.tokens.is_empty() {
-        let text = "database tokens require --token-file, because without an operator token anyone could \
-             change them";
+        let text = "database tokens require --token-file, because without an operator token \
+            anyone could change them";
         return Err(Failure::invalid(text));
     }
     if access::is_operator_token(api, access::hash(token)) {

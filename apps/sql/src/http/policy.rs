@@ -1,5 +1,5 @@
-//! Whether authentication is required. This is replicated, so that a replica that starts without its
-//! token file cannot serve anonymous clients.
+//! Whether authentication is required. This is replicated, so that a replica that starts without
+//! its token file cannot serve anonymous clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,7 +62,8 @@ async fn check_all_have_tokens(api: &Api) -> Result<(), Failure> {
             let response = api
                 .peers
                 .send(id, request.expect("request should be valid"));
-            matches!(timeout(PROBE_TIMEOUT, response).await, Ok(Ok(response)) if response.status() == 401)
+            let response = timeout(PROBE_TIMEOUT, response).await;
+            matches!(response, Ok(Ok(response)) if response.status() == 401)
         };
         if !has_token {
             let text = format!("replica {id} is unreachable, or was started without --token-file");

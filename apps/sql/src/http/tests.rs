@@ -34,7 +34,8 @@ fn infinite_statement_stops_when_the_client_disconnects() {
         tokio::spawn(axum::serve(listener, router).into_future());
         address
     });
-    let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) INSERT INTO t SELECT count(*) FROM n";
+    let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
+        INSERT INTO t SELECT count(*) FROM n";
     let body = pipeline_body(&[
         "INSERT INTO t VALUES (1)",
         endless,
@@ -67,7 +68,8 @@ fn statement_is_interrupted_promptly_after_disconnect() {
     let connection = client.connection.lock();
     let hooks = &client.hooks;
     hooks.set_interrupt(Some(Caller::new()), Duration::from_secs(60));
-    let sql = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 50) SELECT count(*) FROM n";
+    let sql = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 50) \
+        SELECT count(*) FROM n";
     let result = hooks.for_client(|| connection.query_row(sql, [], |_| Ok(())));
     let code = result.map_err(|error| Failure::from(error).code);
     assert_eq!(code, Err("SQLITE_INTERRUPT"));

@@ -76,8 +76,8 @@ fn check(file: &Connection) -> Result<(), Failure> {
     }
     // Compiling the constraints rejects denied functions in them.
     file.prepare("PRAGMA quick_check(1)")?;
-    // Only the structure of the file counts, which SQLite checks first. Committed rows can violate a
-    // constraint that depends on the time, or be missing from a full-text index.
+    // Only the structure of the file counts, which SQLite checks first. Committed rows can violate
+    // a constraint that depends on the time, or be missing from a full-text index.
     file.pragma_update(None, "ignore_check_constraints", true)?;
     let state: String = file.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
     if state.starts_with("*** in database") {

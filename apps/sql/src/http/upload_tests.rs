@@ -183,7 +183,8 @@ fn infinite_file_check_stops_when_the_client_disconnects() {
     let database = TestDatabase::new();
     // SQLite compares the index of `f` with all rows of the view.
     let endless = Plain::with(
-        "CREATE VIEW v AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i AS rowid, '' AS x FROM n;
+        "CREATE VIEW v AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
+         SELECT i AS rowid, '' AS x FROM n;
          CREATE VIRTUAL TABLE f USING fts4(x, content=v)",
     );
     let rejected = replace(
@@ -203,8 +204,9 @@ fn random_file(rng: &mut StdRng) -> Vec<u8> {
     let user = rng.random::<i32>();
     let application = rng.random::<i32>();
     let mut empty = Plain::with(&format!(
-        "PRAGMA page_size = {page_bytes}; PRAGMA encoding = '{encoding}'; PRAGMA auto_vacuum = {vacuum};
-         PRAGMA user_version = {user}; PRAGMA application_id = {application}; CREATE TABLE t (x); DROP TABLE t; VACUUM"
+        "PRAGMA page_size = {page_bytes}; PRAGMA encoding = '{encoding}'; \
+         PRAGMA auto_vacuum = {vacuum}; PRAGMA user_version = {user}; \
+         PRAGMA application_id = {application}; CREATE TABLE t (x); DROP TABLE t; VACUUM"
     ))
     .bytes();
     // The reserved bytes and the schema format cannot be set with SQL, so patch the file. The empty

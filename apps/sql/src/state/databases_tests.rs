@@ -28,7 +28,8 @@ fn fork(source: &str, name: &str) -> Action {
 
 fn insert(rows: u32) -> String {
     format!(
-        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {rows}) INSERT INTO t SELECT randomblob(3000) FROM n"
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {rows}) \
+         INSERT INTO t SELECT randomblob(3000) FROM n"
     )
 }
 

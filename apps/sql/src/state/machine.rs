@@ -50,7 +50,7 @@ pub struct Shared {
 /// state machine is reopened after a repair.
 #[derive(Default)]
 pub struct LocalState {
-    /// Answers the other replicas' queries about disk space.
+    /// Handles the other replicas' queries about disk space.
     pub disk: DiskSpace,
     /// The requests that this replica has forwarded to a leader.
     pub receipts: Receipts,

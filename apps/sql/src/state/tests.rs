@@ -150,8 +150,8 @@ impl TestReplica {
         self.file(name).compare(base, pages)
     }
 
-    /// Stops the replica, calls `while_stopped` with the replica's directory, and restarts the replica
-    /// from its last synced state.
+    /// Stops the replica, calls `while_stopped` with the replica's directory, and restarts the
+    /// replica from its last synced state.
     pub fn restart(self, while_stopped: impl FnOnce(&Path)) -> Self {
         let Self { machine, dir, .. } = self;
         drop(machine);
@@ -218,7 +218,8 @@ pub fn dump(connection: &Connection) -> Vec<String> {
 const TRANSACTIONS: &[&str] = &[
     "CREATE TABLE a (id INTEGER PRIMARY KEY, x TEXT, y BLOB)",
     "INSERT INTO a (x) VALUES ('one'), ('two')",
-    "CREATE TABLE b (k TEXT UNIQUE); CREATE TRIGGER t AFTER INSERT ON a BEGIN INSERT INTO b VALUES (new.x || new.id); END",
+    "CREATE TABLE b (k TEXT UNIQUE); \
+     CREATE TRIGGER t AFTER INSERT ON a BEGIN INSERT INTO b VALUES (new.x || new.id); END",
     "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2000)
      INSERT INTO a (x, y) SELECT 'r' || i, zeroblob(i % 300) FROM n",
     "DELETE FROM a WHERE id % 3 = 0",
@@ -231,7 +232,8 @@ const TRANSACTIONS: &[&str] = &[
     "INSERT INTO r SELECT id + 10, id, id + 1 FROM a LIMIT 700",
     "DELETE FROM f WHERE rowid < 100; UPDATE r SET b = b + 1",
     "DELETE FROM a",
-    "SAVEPOINT s; INSERT INTO a (x) SELECT text FROM f; ROLLBACK TO s; RELEASE s; PRAGMA user_version = 7",
+    "SAVEPOINT s; INSERT INTO a (x) SELECT text FROM f; ROLLBACK TO s; RELEASE s; \
+     PRAGMA user_version = 7",
     "CREATE INDEX i ON a (x); INSERT INTO a (x) SELECT text FROM f",
     "DROP TABLE a",
 ];
@@ -262,7 +264,8 @@ fn transaction_changes_reach_all_replicas() {
 #[test]
 fn no_change_is_missed_after_a_wal_restart() {
     let mut replica = TestReplica::new();
-    let tables = "CREATE TABLE a (x UNIQUE); CREATE TABLE b (x REFERENCES a (x) DEFERRABLE INITIALLY DEFERRED)";
+    let tables = "CREATE TABLE a (x UNIQUE); \
+        CREATE TABLE b (x REFERENCES a (x) DEFERRABLE INITIALLY DEFERRED)";
     assert!(replica.apply(&unstaged(replica.write(tables))));
     // After a full checkpoint, the next transaction restarts the WAL. Because that transaction
     // fails, the following transaction restarts the WAL again.
@@ -284,7 +287,8 @@ fn no_change_is_missed_in_a_large_wal() {
     let mut replica = TestReplica::new();
     // Each block of the WAL index holds 4,096 page numbers.
     let fill = "CREATE TABLE a (x);
-         WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 5000) INSERT INTO a SELECT zeroblob(3000) FROM n";
+         WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 5000) \
+         INSERT INTO a SELECT zeroblob(3000) FROM n";
     assert!(replica.apply(&unstaged(replica.write(fill))));
     assert!(replica.apply(&unstaged(replica.write("UPDATE a SET x = x'01'"))));
     let counted = "SELECT count(*), sum(x = x'01') FROM a";
@@ -369,7 +373,8 @@ fn preempted_writer_proposes_nothing() {
             .expect("write transaction should begin");
         permit.begin_writing(&client, writes.get_interrupt_handle());
         let applied = scope.spawn(|| replica.apply(&change));
-        let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
+        let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
+            SELECT count(*) FROM n";
         let ended = writes.query_row(endless, [], |row| row.get::<_, i64>(0));
         assert!(
             ended.is_err(),

@@ -16,7 +16,8 @@ fn counters_match_sqlite_after_full_text_writes() {
         "INSERT INTO notes VALUES ('first')",
         "CREATE VIRTUAL TABLE five USING fts5(body)",
         "CREATE VIRTUAL TABLE four USING fts4(body)",
-        "CREATE TRIGGER reindex AFTER UPDATE ON notes BEGIN INSERT INTO five VALUES (new.body); END",
+        "CREATE TRIGGER reindex AFTER UPDATE ON notes \
+         BEGIN INSERT INTO five VALUES (new.body); END",
         "INSERT INTO notes VALUES ('a'), ('b'), ('c')",
         "UPDATE notes SET body = body || 'x'",
         "INSERT INTO notes SELECT 'e' WHERE changes() = 4",

@@ -259,7 +259,8 @@ fn run(
         }
         let mut values = Vec::new();
         for column in 0..row.as_ref().column_count() {
-            // `rusqlite` panics if SQLite cannot allocate the value. `RESPONSE_BYTES_MAX` applies instead.
+            // `rusqlite` panics if SQLite cannot allocate the value. `RESPONSE_BYTES_MAX` applies
+            // instead.
             let value = value::from_sqlite(memory::unlimited(|| row.get_ref(column))?);
             count(bytes, value::bytes(&value))?;
             values.push(value);

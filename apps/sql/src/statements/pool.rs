@@ -95,7 +95,8 @@ impl Pool {
         }
     }
 
-    /// Returns a connection to the pool, unless it has an open transaction or a snapshot, or the pool is full.
+    /// Returns a connection to the pool, unless it has an open transaction or a snapshot, or the
+    /// pool is full.
     pub fn put(&self, client: Client, role: Role) {
         let connection = client.connection.lock();
         let is_idle = connection.is_autocommit() && !has_snapshot(&connection);

@@ -36,7 +36,8 @@ pub fn check_room(length: u64, limit: Option<u64>, directory: &Path) -> Result<(
         }
         _ if length > free_bytes(directory)? / COPIES => {
             format!(
-                "not enough disk space: an upload or a VACUUM temporarily needs {COPIES} times its size"
+                "not enough disk space: an upload or a VACUUM temporarily needs {COPIES} times \
+                 its size"
             )
         }
         _ => return Ok(()),

@@ -130,7 +130,10 @@ pub fn reject_double_quoted_strings(connection: &Connection) -> rusqlite::Result
 /// Returns whether the action calls a denied function. The replica's own statements can cause such
 /// a call through a trigger or a virtual table.
 pub fn is_rejected_call(context: &AuthContext<'_>) -> bool {
-    matches!(context.action, AuthAction::Function { function_name } if has(FORBIDDEN_FUNCTIONS, function_name))
+    match context.action {
+        AuthAction::Function { function_name } => has(FORBIDDEN_FUNCTIONS, function_name),
+        _ => false,
+    }
 }
 
 /// Returns the reason why a client's action is denied, or `None` if it is allowed. Unlisted actions

@@ -152,7 +152,8 @@ fn only_the_first_statement_is_prepared() {
 fn write_lock_requires_the_write_permit() {
     let database = TestDatabase::new();
     let mut client = database.session();
-    let fill = "CREATE VIRTUAL TABLE f USING fts4(x); INSERT INTO f VALUES ('a'); INSERT INTO f VALUES ('b');
+    let fill = "CREATE VIRTUAL TABLE f USING fts4(x); INSERT INTO f VALUES ('a'); \
+        INSERT INTO f VALUES ('b');
          CREATE INDEX i ON t (x); INSERT INTO t VALUES (1)";
     assert_eq!(client.execute_all(fill), Ok(()));
     let other = Connection::open(&database.file().stored.path).expect("connection should open");

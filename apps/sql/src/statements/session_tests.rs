@@ -105,7 +105,8 @@ fn each_migration_statement_sees_the_previous_schema() {
     for migration in [
         "ALTER TABLE t ADD COLUMN y; INSERT INTO t VALUES (1, 2)",
         "ALTER TABLE t RENAME COLUMN y TO z; ALTER TABLE t RENAME COLUMN z TO w",
-        "CREATE TABLE n (x); INSERT INTO n SELECT w FROM t; DROP TABLE t; ALTER TABLE n RENAME TO t",
+        "CREATE TABLE n (x); INSERT INTO n SELECT w FROM t; DROP TABLE t; \
+         ALTER TABLE n RENAME TO t",
         "ALTER TABLE t ADD COLUMN y; BEGIN; UPDATE t SET (x, y) = (SELECT * FROM t); COMMIT",
     ] {
         assert_eq!(client.execute_all(migration), Ok(()), "{migration}");

@@ -152,7 +152,8 @@ unsafe extern "C" fn write(
     length: c_int,
     offset: i64,
 ) -> c_int {
-    // SAFETY: only files from `open` have this method, and SQLite uses each from one thread at a time.
+    // SAFETY: only files from `open` have this method, and SQLite uses each from one thread at a
+    // time.
     unsafe {
         let metered = &mut *(*file).pMethods.cast::<MeteredFile>().cast_mut();
         let end = (offset + i64::from(length)).unsigned_abs() / STEP_BYTES * STEP_BYTES;

@@ -143,7 +143,8 @@ fn full_rollback_loses_only_its_own_rows() {
     let database = TestDatabase::new();
     database.pipeline(&[
         "CREATE UNIQUE INDEX i ON t (x)",
-        "CREATE TRIGGER g AFTER INSERT ON t WHEN new.x = 13 BEGIN SELECT RAISE(ROLLBACK, 'no'); END",
+        "CREATE TRIGGER g AFTER INSERT ON t WHEN new.x = 13 \
+         BEGIN SELECT RAISE(ROLLBACK, 'no'); END",
     ]);
     let (results, _) = database.run_as_group(&[
         &["INSERT INTO t VALUES (1)"],
