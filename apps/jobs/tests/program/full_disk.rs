@@ -2,6 +2,8 @@
 
 #![cfg(target_os = "linux")]
 
+use std::io::{Write, read_to_string};
+use std::net::TcpStream;
 use std::process::Command;
 
 use apps_testing::full_disk::{App, Keys, Response, Scenario};
@@ -55,5 +57,14 @@ fn replica_runs_while_its_log_output_is_full() {
     command.args(["-c", r#"exec "$0" "$@" 2>/dev/full"#, JOBS, "serve"]);
     command.arg(format!("--members=1={}", free_address()));
     let jobs = Process::serve(command.arg("--data-dir").arg(dir.path().join("data")));
-    eventually(|| put(&jobs, 0, 1));
+    // `Process::connect` cannot be used, because it waits for a log message.
+    let send = || {
+        let mut stream = TcpStream::connect(jobs.address)?;
+        stream.write_all(b"put 0 0 60 1\r\nx\r\nquit\r\n")?;
+        read_to_string(stream)
+    };
+    eventually(|| {
+        let response = send().map_err(|error| error.to_string())?;
+        ensure(response.starts_with("INSERTED "), response)
+    });
 }
