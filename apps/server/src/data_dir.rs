@@ -34,13 +34,6 @@ pub enum DirError {
          migrate with `etcdctl snapshot save` and `little-raft snapshot restore`", .0.display()
     )]
     OfEtcd(PathBuf),
-    /// The directory was written by an earlier version, which kept the log in a subdirectory.
-    #[error(
-        "{} has the layout of an earlier version, which this server cannot read; run `snapshot \
-         save` against that version, and `little-raft snapshot restore` with another --data-dir",
-        .0.display()
-    )]
-    FormerLayout(PathBuf),
     /// The directory cannot be accessed.
     #[error("cannot use the data directory {}: {source}; {}", path.display(), remedy(source))]
     Io {
@@ -100,12 +93,10 @@ pub(crate) fn token_key_file(data_dir: &Path) -> PathBuf {
     data_dir.join("token.key")
 }
 
-/// Rejects a directory of etcd or of an earlier version. Without this check, the server would
-/// ignore that data, and bootstrap an empty cluster.
+/// Rejects a data directory of etcd. Without this check, the server would ignore that data, and
+/// bootstrap an empty cluster.
 pub(crate) fn check_layout(data_dir: &Path) -> Result<(), DirError> {
-    if data_dir.join("raft").exists() || data_dir.join(STORE_FILE).exists() {
-        Err(DirError::FormerLayout(data_dir.into()))
-    } else if data_dir.join("member").exists() && !has_log(data_dir) {
+    if data_dir.join("member").exists() && !has_log(data_dir) {
         Err(DirError::OfEtcd(data_dir.into()))
     } else {
         Ok(())

@@ -46,7 +46,7 @@ pub enum RecoverError {
     /// The store cannot be opened.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The data directory belongs to etcd or to an earlier version.
+    /// The data directory belongs to etcd.
     #[error(transparent)]
     DataDir(#[from] DirError),
     /// The data directory is unusable, or the output cannot be written.

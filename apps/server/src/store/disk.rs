@@ -236,14 +236,11 @@ impl Disk {
     ///
     /// Returns an error if `found` does not match the stored checksum, or on an I/O error.
     pub fn check(&self, found: Sum) -> Result<(), StoreError> {
-        match self.read_meta(SUM)? {
-            Some(written) if Sum::decode(&written) == Some(found) => Ok(()),
-            Some(_) => Err(self.health.corrupt("records are missing".into())),
-            None => {
-                let write = self.write()?;
-                write.sum.set(found);
-                write.finish()
-            }
+        let stored = self.read_meta(SUM)?;
+        if stored.and_then(|stored| Sum::decode(&stored)) == Some(found) {
+            Ok(())
+        } else {
+            Err(self.health.corrupt("records are missing".into()))
         }
     }
 

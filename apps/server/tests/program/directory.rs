@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::bound::output;
 use crate::common::{TIMEOUT, free_url};
 use crate::ctl::{self, soon};
-use crate::fixtures::{FailedStart, PROGRAM, SeededServer, run};
+use crate::fixtures::{FailedStart, PROGRAM, SeededServer};
 
 /// A failed start must not leave a data directory behind, because that directory would record
 /// members that never existed.
@@ -96,21 +96,6 @@ fn etcd_data_directory_is_left_untouched() {
     let rejected = kept.refused_with(&[("--data-dir", &etcds.display().to_string())]);
     rejected.with(1, &["contains etcd data", "use another --data-dir"]);
     assert_eq!(fs::read_dir(&etcds).expect("path should exist").count(), 1);
-}
-
-#[test]
-fn directory_with_the_former_layout_is_left_untouched() {
-    let kept = SeededServer::killed();
-    for name in ["raft", "store.redb"] {
-        let former = kept.0.folder.0.join(format!("with-{name}"));
-        fs::create_dir_all(former.join(name)).expect("directory should be created");
-        let dir = former.display().to_string();
-        let recover = ["recover", "--data-dir", &dir].map(String::from);
-        for rejected in [kept.refused_with(&[("--data-dir", &dir)]), run(&recover)] {
-            rejected.with(1, &["layout of an earlier version", "snapshot restore"]);
-        }
-        assert_eq!(fs::read_dir(&former).expect("path should exist").count(), 1);
-    }
 }
 
 /// The error contains the same hint, regardless of which file or subdirectory is inaccessible.

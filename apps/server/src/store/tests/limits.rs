@@ -222,10 +222,9 @@ fn deletion_without_prev_kv_is_unlimited() {
     assert_eq!(Command::decode(deletion).unwrap().limits, None);
 }
 
-/// A member that replays an old log must reach the same state as the members that applied the log
-/// without limits.
+/// The limits come from the log, so that all members reach the same state.
 #[test]
-fn command_from_old_log_has_no_limits() {
+fn command_without_limits_is_unlimited() {
     let mut driven = TestStore::in_memory();
     driven.apply(put("a1", "value")).unwrap();
     let read = txn(vec![], vec![Request::RequestRange(get("a", "b"))]);

@@ -20,9 +20,8 @@ fn startup_after_crash_reads_the_file_once() {
     assert!(read < bytes * 5 / 4, "{read} of {bytes}");
 }
 
-/// Early versions did not store an aggregate checksum.
 #[test]
-fn missing_aggregate_checksum_is_added() {
+fn missing_aggregate_checksum_is_corruption() {
     let file = corruption::File::default();
     let mut driven = TestStore::new(corruption::open(&file).unwrap());
     driven.apply(put("key", "1")).unwrap();
@@ -41,12 +40,8 @@ fn missing_aggregate_checksum_is_added() {
     );
     write.commit().unwrap();
 
-    let mut driven = TestStore::new(corruption::open(&file).unwrap());
-    driven.apply(put("key", "2")).unwrap();
-    driven.store.flush().unwrap();
-    drop(driven);
-    let driven = TestStore::new(corruption::open(&file).unwrap());
-    assert_eq!(contents(&driven.reader(), 0), Ok(pairs(&[("key", "2")])));
+    let opened = corruption::open(&file);
+    assert!(matches!(opened, Err(StoreError::Corrupt { .. })));
 }
 
 #[test]
