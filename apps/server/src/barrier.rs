@@ -1,7 +1,8 @@
 //! Lets concurrent linearizable reads share one request to the replica.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot::{self, Sender};
 use tokio::task::yield_now;
 use tonic::Status;
@@ -27,7 +28,7 @@ impl ReadBarrier {
         F: Future<Output = Outcome> + Send + 'static,
     {
         let (sender, outcome) = oneshot::channel();
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         waiting.push(sender);
         if waiting.len() == 1 {
             drop(waiting);
@@ -39,16 +40,12 @@ impl ReadBarrier {
     async fn confirm_group(self, confirm: impl Future<Output = Outcome>) {
         // Let the other runnable requests join the group.
         yield_now().await;
-        let group = std::mem::take(&mut *self.waiting());
+        let group = std::mem::take(&mut *self.waiting.lock());
         let outcome = confirm.await;
         for read in group {
             // Sending fails only if the read was canceled.
             let _ = read.send(outcome.clone());
         }
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, Vec<Sender<Outcome>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

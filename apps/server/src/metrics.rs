@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 
 use apps_common::metrics::{ARCHIVE_GAUGES, Registrar, signed};
 use littleraft::Builder;
@@ -13,6 +13,7 @@ use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, RaftEvent, State, Status};
 use littleraft_admin::register_metrics;
 use littleraft_api::ETCD_VERSION;
+use parking_lot::{Mutex, RwLock};
 use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge};
 
@@ -51,12 +52,6 @@ struct StoreMetrics {
     size_in_use: IntGauge,
     file_size: IntGauge,
     keys: IntGauge,
-}
-
-impl StoreMetrics {
-    fn reader(&self) -> MutexGuard<'_, Option<Reader>> {
-        self.reader.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// Request metrics, named as in etcd's gRPC library.
@@ -209,12 +204,16 @@ impl Metrics {
                 keys: to.gauge("etcd_debugging_mvcc_keys_total", "Current number of keys."),
             }
         });
-        *store.reader() = Some(reader);
+        *store.reader.lock() = Some(reader);
     }
 
     /// Releases the store so that it can be reopened and registered again.
     pub fn remove_store(&self) {
-        if let Some(reader) = self.store.get().and_then(|store| store.reader().take()) {
+        if let Some(reader) = self
+            .store
+            .get()
+            .and_then(|store| store.reader.lock().take())
+        {
             let removed = self
                 .registry
                 .0
@@ -283,7 +282,7 @@ impl Metrics {
         self.committed.set(signed(status.committed));
         self.applied.set(signed(status.applied));
         if let Some(store) = self.store.get()
-            && let Some(reader) = &*store.reader()
+            && let Some(reader) = &*store.reader.lock()
         {
             let used_bytes = signed(reader.used_bytes());
             store.size.set(used_bytes);
@@ -366,7 +365,7 @@ impl PeerMetrics {
     }
 
     fn get(&self, id: ReplicaId) -> Arc<Peer> {
-        let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.read();
         if let Some(peer) = known.get(&id) {
             return Arc::clone(peer);
         }
@@ -378,7 +377,7 @@ impl PeerMetrics {
             failures: self.failures.with_label_values(&[&name]),
             round_trips: self.round_trips.with_label_values(&[&name]),
         });
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write();
         known.insert(id, Arc::clone(&peer));
         peer
     }

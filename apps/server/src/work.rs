@@ -4,8 +4,9 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
@@ -167,7 +168,7 @@ impl Queue {
     }
 
     fn first_of(&self, line: Line) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
-        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.lines.lock();
         if lines.len() == lines.capacity() {
             lines.retain(|_, line| line.strong_count() > 0);
         }
@@ -203,11 +204,11 @@ mod tests {
         let clients = origins.into_iter().enumerate();
         join_all(clients.map(|(number, origin)| async move {
             let _turn = queue.turn(origin).await;
-            order.lock().unwrap().push(number);
+            order.lock().push(number);
             tokio::task::yield_now().await;
         }))
         .await;
-        let order = order.lock().unwrap();
+        let order = order.lock();
         order.iter().position(|number| *number == last).unwrap()
     }
 

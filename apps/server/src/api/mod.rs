@@ -36,8 +36,8 @@ mod witnesses;
 mod writes;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use apps_common::ArchiveHandle;
@@ -59,6 +59,7 @@ use littleraft_api::group::witnesses_server::WitnessesServer;
 use littleraft_api::health::health_server::HealthServer;
 use littleraft_api::lock::lock_server::LockServer;
 use littleraft_dashboard::Recorder;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::command::MemberAttributes;
@@ -130,10 +131,7 @@ impl Api {
             return status;
         }
         let mut status = littleraft_archive::Status::default();
-        status.behind_since = *self
-            .unarchived_since
-            .lock()
-            .expect("mutex should not be poisoned");
+        status.behind_since = *self.unarchived_since.lock();
         status
     }
 

@@ -7,10 +7,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -71,7 +72,7 @@ impl AnonymousConnections {
             closed: closed.clone(),
             _place: place,
         };
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.last_number += 1;
         let number = state.last_number;
         state.connections.insert(number, entry);
@@ -89,16 +90,12 @@ impl AnonymousConnections {
     pub async fn acquire_permit(&self, places: &Arc<Semaphore>) -> OwnedSemaphorePermit {
         loop {
             if places.available_permits() == 0 {
-                self.state().close_oldest();
+                self.state.lock().close_oldest();
             }
             if let Ok(place) = timeout(SEARCH_INTERVAL, Arc::clone(places).acquire_owned()).await {
                 return place.expect("semaphore should never be closed");
             }
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -155,7 +152,7 @@ impl AuthState {
     pub fn succeed(&self) {
         if self.is_anonymous() {
             self.is_anonymous.store(false, Ordering::Relaxed);
-            self.all.state().remove(self.number);
+            self.all.state.lock().remove(self.number);
         }
     }
 
@@ -166,7 +163,7 @@ impl AuthState {
         if !self.is_anonymous() {
             return None;
         }
-        let mut state = self.all.state();
+        let mut state = self.all.state.lock();
         state.connections.get_mut(&self.number)?.calls += 1;
         state.calls += 1;
         if state.calls > CALLS_MAX {
@@ -193,7 +190,7 @@ impl AuthState {
 
 impl Drop for AuthState {
     fn drop(&mut self) {
-        self.all.state().remove(self.number);
+        self.all.state.lock().remove(self.number);
     }
 }
 
@@ -202,7 +199,7 @@ pub(super) struct Call(Arc<AuthState>);
 
 impl Drop for Call {
     fn drop(&mut self) {
-        let mut state = self.0.all.state();
+        let mut state = self.0.all.state.lock();
         if let Some(entry) = state.connections.get_mut(&self.0.number) {
             entry.calls -= 1;
             state.calls -= 1;

@@ -7,10 +7,11 @@
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 use tokio::task::yield_now;
@@ -52,14 +53,10 @@ impl<S: AsyncWrite + Unpin> Coalescing<S> {
                 requested.notified().await;
                 // Let the other runnable tasks add their responses.
                 yield_now().await;
-                poll_fn(|context| lock(&state).poll_flush(context)).await?;
+                poll_fn(|context| state.lock().poll_flush(context)).await?;
             }
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl<S: AsyncWrite + Unpin> State<S> {
@@ -82,7 +79,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Coalescing<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut lock(&self.state).stream).poll_read(context, buffer)
+        Pin::new(&mut self.state.lock().stream).poll_read(context, buffer)
     }
 }
 
@@ -100,7 +97,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Coalescing<S> {
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let count: usize = parts.iter().map(|part| part.len()).sum();
         if state.buffer.len() + count > BUFFER_BYTES_MAX {
             ready!(state.poll_flush(context))?;
@@ -119,7 +116,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Coalescing<S> {
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.buffer.is_empty() {
             return state.poll_flush(context);
         }
@@ -128,7 +125,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Coalescing<S> {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         ready!(state.poll_flush(context))?;
         Pin::new(&mut state.stream).poll_shutdown(context)
     }
@@ -159,7 +156,7 @@ mod tests {
         let mut received = Vec::new();
         theirs.read_buf(&mut received).now_or_never();
         assert_eq!(received, b"first second");
-        assert!(!lock(&ours.state).buffer.try_reclaim(1));
+        assert!(!ours.state.lock().buffer.try_reclaim(1));
     }
 
     #[tokio::test]
@@ -170,7 +167,7 @@ mod tests {
         let send = async {
             for response in &sent {
                 ours.write_all(response).await?;
-                assert!(lock(&ours.state).buffer.len() <= BUFFER_BYTES_MAX);
+                assert!(ours.state.lock().buffer.len() <= BUFFER_BYTES_MAX);
             }
             ours.shutdown().await
         };

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -15,6 +15,7 @@ use bytes::{Buf, Bytes};
 use http_body::{Body as HttpBody, Frame};
 use littleraft_api::etcdserverpb::TxnRequest;
 use littleraft_api::etcdserverpb::request_op::Request as Op;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, interval, timeout};
 use tonic::Status;
@@ -61,10 +62,6 @@ struct Shared {
 
 /// A slot for a response. It is empty after eviction.
 type Slot = Mutex<Option<UnreadResponse>>;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 impl MemoryBudget {
     /// Creates the budget of the first connection.
@@ -158,13 +155,13 @@ impl Shared {
 
     /// Evicts the oldest stalled responses until `kib` KiB have been freed.
     fn evict_stalled(&self, kib: usize) {
-        let answers = lock(&self.answers);
+        let answers = self.answers.lock();
         let mut freed = 0;
         for slot in answers.values() {
             if freed >= kib {
                 return;
             }
-            let mut slot = lock(slot);
+            let mut slot = slot.lock();
             if let Some(answer) = slot.take_if(|answer| answer.is_stalled()) {
                 freed += answer.permit.kib();
             }
@@ -332,7 +329,7 @@ impl EvictableBody {
         })));
         let shared = shared.map(|shared| {
             let number = shared.next.fetch_add(1, Ordering::Relaxed);
-            lock(&shared.answers).insert(number, Arc::clone(&slot));
+            shared.answers.lock().insert(number, Arc::clone(&slot));
             (shared, number)
         });
         Self { slot, shared }
@@ -342,7 +339,7 @@ impl EvictableBody {
 impl Drop for EvictableBody {
     fn drop(&mut self) {
         if let Some((shared, number)) = &self.shared {
-            lock(&shared.answers).remove(number);
+            shared.answers.lock().remove(number);
         }
     }
 }
@@ -355,7 +352,7 @@ impl HttpBody for EvictableBody {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let mut slot = lock(&self.slot);
+        let mut slot = self.slot.lock();
         let Some(answer) = &mut *slot else {
             let error =
                 axum::Error::new("the response was dropped because the client stopped reading");

@@ -3,11 +3,12 @@
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use apps_common::tls::trust::{Condition, provider_with, unsupported_hint};
 use apps_common::tls::{HANDSHAKE, LoadError, ServerTls};
+use parking_lot::Mutex;
 use rustix::net::{RecvFlags, recv};
 use tokio::io::Interest;
 use tokio_rustls::TlsAcceptor;
@@ -64,7 +65,7 @@ impl Warnings {
 
     /// Counts a warning and returns whether it should be logged.
     fn count(&self) -> bool {
-        let mut period = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut period = self.0.lock();
         period.take_if(|(started_at, _)| started_at.elapsed() >= Self::PERIOD);
         let (_, count) = period.get_or_insert_with(|| (Instant::now(), 0));
         *count = count.saturating_add(1);

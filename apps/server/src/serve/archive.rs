@@ -74,10 +74,7 @@ pub(super) async fn report_missing_url(api: Arc<Api>) {
         let is_stalled =
             !archiving.is_empty() && !archiving.iter().any(|attributes| is_leader(attributes.id));
         {
-            let mut since = api
-                .unarchived_since
-                .lock()
-                .expect("mutex should not be poisoned");
+            let mut since = api.unarchived_since.lock();
             *since = is_stalled.then(|| since.unwrap_or_else(SystemTime::now));
         }
         tokio::time::sleep(CHECK_INTERVAL).await;

@@ -1,7 +1,7 @@
 //! The read-only dashboard, served on its own port behind the server's authentication.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -18,6 +18,7 @@ use littleraft::membership::ReplicaId;
 use littleraft_cli::client::{Connection, TlsArgs, watch_views};
 use littleraft_dashboard::frame::Frame;
 use littleraft_dashboard::{Dashboard, Peers};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -79,7 +80,7 @@ impl Peers for Members {
     fn open(&self, urls: &str) -> BoxFuture<'static, io::Result<Body>> {
         let mut connection = self.connection.clone();
         connection.endpoints = urls.split(',').map(str::to_owned).collect();
-        if let Some(user) = &*self.user.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(user) = &*self.user.lock() {
             // Send other members a token, never the password.
             let token = self.api.tokens.make(&self.api.reader.auth(), user);
             connection.credentials.token = token.ok();
@@ -133,7 +134,7 @@ async fn require_user(State(members): State<Members>, request: Request, next: Ne
     let connection = connections::Connection::of(request.extensions());
     match user(api, connection, request.headers()).await {
         Ok(Some(User(name, version))) => {
-            *members.user.lock().unwrap_or_else(PoisonError::into_inner) = name;
+            *members.user.lock() = name;
             let response = next.run(request).await;
             response.map(|body| {
                 Body::from_stream(while_authorized(body.into_data_stream(), api, version))

@@ -4,13 +4,14 @@
 //! the API runs on its own tokio runtime, which is dropped together with all of its tasks. A new
 //! runtime is created each time the store is opened.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::{io, thread};
 
 use apps_common::shutdown::await_transfer;
 use littleraft::error::{StartError, StopReason};
 use littleraft::{Builder, Replica};
 use littleraft_admin::step_down;
+use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::process::api_runtime;
@@ -68,7 +69,7 @@ pub(super) fn serve(
         return Ok(None);
     };
     let ended = loop {
-        let opened = lock(&shared);
+        let opened = shared.lock();
         let is_running = !replica.is_repairing() && replica.status().stopped.is_none();
         if let Some(reader) = opened.reader.as_ref().filter(|_| is_running) {
             let tokens = first_tokens.take().map_or_else(|| tokens(config), Ok)?;
@@ -102,7 +103,7 @@ pub(super) fn serve(
     if replica.status().stopped == Some(StopReason::Removed) {
         return Ok(Some(StopReason::Removed));
     }
-    match lock(&shared).take_failure() {
+    match shared.lock().take_failure() {
         Some(error) => Err(error),
         None => Ok(ended.or(stopped.err())),
     }
@@ -146,21 +147,21 @@ async fn start(
         started = &mut started => started,
         _ = stopping.wait_for(|stop| *stop) => {
             // The store is being repaired, and a repair can safely be interrupted at any point.
-            let failure = lock(shared).failure.take();
+            let failure = shared.lock().failure.take();
             match failure {
                 Some(error) => return Err(error),
                 None => started.await,
             }
         }
     };
-    let explain = |error: StartError| lock(shared).failure.take().unwrap_or_else(|| error.into());
+    let explain = |error: StartError| shared.lock().failure.take().unwrap_or_else(|| error.into());
     let started = started.expect("startup thread should not panic");
     let replica = started.map_err(explain)?;
     let waited = joining::wait(config, &replica, early, stopping).await;
     if waited.map_err(explain)? {
         return Ok(Some(replica));
     }
-    let failure = lock(shared).failure.take();
+    let failure = shared.lock().failure.take();
     failure.map_or(Ok(None), Err)
 }
 
@@ -171,13 +172,13 @@ fn start_replica(
 ) -> Result<Replica<Store>, StartError> {
     let for_repair = shared.clone();
     let builder = builder.before_repair(move || {
-        let mut opened = lock(&for_repair);
+        let mut opened = for_repair.lock();
         opened.failure = opened.take_failure();
     });
     builder.start_durable(move |_| match open() {
         Ok(store) => {
             let reader = Some(store.reader());
-            *lock(&shared) = OpenStore {
+            *shared.lock() = OpenStore {
                 reader,
                 failure: None,
             };
@@ -189,7 +190,7 @@ fn start_replica(
                 _ => None,
             };
             let summary = damage.map_or_else(|| io::Error::other(error.to_string()), corruption);
-            lock(&shared).failure = Some(error);
+            shared.lock().failure = Some(error);
             Err(summary)
         }
     })
@@ -238,8 +239,4 @@ impl OpenStore {
         let failure = self.reader.take().and_then(|reader| reader.failure());
         failure.map(ServeError::from).or(self.failure.take())
     }
-}
-
-fn lock(shared: &Shared) -> MutexGuard<'_, OpenStore> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

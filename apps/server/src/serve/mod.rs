@@ -18,8 +18,8 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use apps_common::socket::dual_stack;
@@ -29,6 +29,7 @@ use littleraft::raw::RawStateMachine;
 use littleraft::status::Status;
 use littleraft::{Builder, Replica};
 use littleraft_dashboard::Recorder;
+use parking_lot::Mutex;
 use sd_notify::NotifyState;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;

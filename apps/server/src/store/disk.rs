@@ -5,8 +5,9 @@ use std::cell::Cell;
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use redb::backends::FileBackend;
 use redb::{
     Database, DatabaseError, Durability, Range, ReadOnlyTable, ReadTransaction, ReadableDatabase,
@@ -69,7 +70,7 @@ pub struct ReplaceGuard<'a> {
 
 impl Drop for ReplaceGuard<'_> {
     fn drop(&mut self) {
-        *self.disk.before() = None;
+        *self.disk.before.lock() = None;
     }
 }
 
@@ -171,8 +172,7 @@ impl Disk {
     }
 
     fn database(&self) -> Arc<CatchDropPanic<Database>> {
-        let database = self.database.read();
-        Arc::clone(&database.unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.database.read())
     }
 
     /// Returns the health of the file.
@@ -262,7 +262,7 @@ impl Disk {
 
     fn view_with(&self, health: Arc<Health>) -> Result<DiskView, StoreError> {
         let database = self.database();
-        let before = self.before();
+        let before = self.before.lock();
         let open = || match &*before {
             Some(before) => Ok(before.open_table(RECORDS)?),
             None => Ok(database.begin_read()?.open_table(RECORDS)?),
@@ -273,14 +273,6 @@ impl Disk {
             _database: database,
             health,
         })
-    }
-
-    fn before(&self) -> MutexGuard<'_, Option<CatchDropPanic<ReadTransaction>>> {
-        self.before.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn turn(&self) -> MutexGuard<'_, ()> {
-        self.exchange.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Durably commits a write that replaces all records, together with `point`. Because the commit
@@ -295,10 +287,10 @@ impl Disk {
         write: DiskWrite,
         point: &Checkpoint,
     ) -> Result<ReplaceGuard<'_>, StoreError> {
-        let _turn = self.turn();
+        let _turn = self.exchange.lock();
         let database = self.database();
         let before = self.health.attempt("read", || Ok(database.begin_read()?))?;
-        *self.before() = Some(CatchDropPanic::new(before));
+        *self.before.lock() = Some(CatchDropPanic::new(before));
         let exchange = ReplaceGuard { disk: self, _turn };
         write.commit(point)?;
         Ok(exchange)
@@ -316,7 +308,7 @@ impl Disk {
             let write = self.write_to(&database)?;
             // The file may have been replaced while this call was waiting.
             if Arc::ptr_eq(&database, &self.database()) {
-                drop(self.turn());
+                drop(self.exchange.lock());
                 return Ok(write);
             }
         }
@@ -354,10 +346,7 @@ impl Disk {
         let failed = |error: io::Error| StoreError::of(path, "replace", redb::Error::Io(error));
         fs::rename(from, path).map_err(failed)?;
         data_dir::sync_parent_dir(path).map_err(|error| self.health.fail(failed(error)))?;
-        let mut database = self
-            .database
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut database = self.database.write();
         *database = by.database();
         Ok(())
     }

@@ -1,9 +1,11 @@
 //! Background maintenance: flushes records to the file and removes compacted ones.
 
 use std::mem;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex};
 
 use super::Shared;
 use super::checkpoint::Checkpoint;
@@ -58,29 +60,22 @@ struct PendingWork {
 }
 
 impl Signal {
-    fn orders(&self) -> MutexGuard<'_, PendingWork> {
-        self.orders.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Waits for work, or returns immediately if `is_more` is set. Returns `Some(false)` if the
     /// thread must stop, and `None` after an idle timeout.
     fn wait(&self, is_more: bool) -> Option<bool> {
-        let mut orders = self.orders();
+        let mut orders = self.orders.lock();
         if !is_more {
             let idle = |orders: &mut PendingWork| !orders.dirty && !orders.stop;
-            let waited = self.changed.wait_timeout_while(orders, IDLE_INTERVAL, idle);
-            let (woken, waited) = waited.unwrap_or_else(PoisonError::into_inner);
-            if waited.timed_out() {
+            self.changed
+                .wait_while_for(&mut orders, idle, IDLE_INTERVAL);
+            if idle(&mut orders) {
                 return None;
             }
-            orders = woken;
         }
         if !is_more && !orders.urgent && !orders.stop {
             let idle = |orders: &mut PendingWork| !orders.urgent && !orders.stop;
-            let waited = self
-                .changed
-                .wait_timeout_while(orders, FLUSH_INTERVAL, idle);
-            orders = waited.unwrap_or_else(PoisonError::into_inner).0;
+            self.changed
+                .wait_while_for(&mut orders, idle, FLUSH_INTERVAL);
         }
         orders.dirty = false;
         orders.urgent = false;
@@ -89,7 +84,7 @@ impl Signal {
 
     /// Requests an immediate defragmentation. Drops `answer` if the thread has exited.
     pub fn shrink(&self, answer: ShrinkReply) {
-        let mut orders = self.orders();
+        let mut orders = self.orders.lock();
         if !orders.ended {
             orders.shrink.push(answer);
             (orders.dirty, orders.urgent) = (true, true);
@@ -99,16 +94,16 @@ impl Signal {
 
     /// Takes the pending defragmentation requests.
     pub fn take_shrink_requests(&self) -> Vec<ShrinkReply> {
-        mem::take(&mut self.orders().shrink)
+        mem::take(&mut self.orders.lock().shrink)
     }
 
     fn round_done(&self) {
-        self.orders().rounds += 1;
+        self.orders.lock().rounds += 1;
         self.changed.notify_all();
     }
 
     fn end(&self) {
-        let mut orders = self.orders();
+        let mut orders = self.orders.lock();
         orders.ended = true;
         orders.shrink.clear();
         self.changed.notify_all();
@@ -140,7 +135,7 @@ impl Maintenance {
     /// Notifies the thread of a commit. Blocks if too much data is unflushed.
     pub fn committed(&self, recent_bytes: usize, urgent: bool) {
         let signal = &self.shared.signal;
-        let mut orders = signal.orders();
+        let mut orders = signal.orders.lock();
         orders.urgent |= urgent || recent_bytes >= FLUSH_BYTES;
         if !orders.dirty || orders.urgent {
             orders.dirty = true;
@@ -149,7 +144,7 @@ impl Maintenance {
         if recent_bytes >= RECENT_BYTES_MAX {
             let round = orders.rounds;
             let waiting = |orders: &mut PendingWork| orders.rounds == round && !orders.ended;
-            drop(signal.changed.wait_while(orders, waiting));
+            signal.changed.wait_while(&mut orders, waiting);
         }
     }
 }
@@ -157,7 +152,7 @@ impl Maintenance {
 impl Drop for Maintenance {
     fn drop(&mut self) {
         let signal = &self.shared.signal;
-        signal.orders().stop = true;
+        signal.orders.lock().stop = true;
         signal.changed.notify_all();
         if let Some(thread) = self.thread.take() {
             // If the thread has panicked, there is nothing left to stop.
@@ -209,11 +204,11 @@ fn has_space(shared: &Shared, signal: &Signal) -> bool {
         if shared.disk.space().has_for_write(needed) {
             return true;
         }
-        let orders = signal.orders();
-        let waited = signal
+        let mut orders = signal.orders.lock();
+        signal
             .changed
-            .wait_timeout_while(orders, SPACE_INTERVAL, |orders| !orders.stop);
-        if waited.unwrap_or_else(PoisonError::into_inner).0.stop {
+            .wait_while_for(&mut orders, |orders| !orders.stop, SPACE_INTERVAL);
+        if orders.stop {
             return false;
         }
     }
@@ -300,13 +295,13 @@ mod tests {
     fn defragmentation_request_starts_immediately() {
         let signal = Signal::default();
         std::thread::scope(|scope| {
-            let mut orders = signal.orders();
+            let mut orders = signal.orders.lock();
             scope.spawn(|| signal.shrink(tokio::sync::oneshot::channel().0));
             while orders.shrink.is_empty() {
-                let waited = signal.changed.wait_timeout(orders, Duration::from_secs(60));
-                let (woken, waited) = waited.unwrap();
+                let waited = signal
+                    .changed
+                    .wait_for(&mut orders, Duration::from_secs(60));
                 assert!(!waited.timed_out(), "the request should wake the thread");
-                orders = woken;
             }
             // These flags end the two waits in `Signal::wait`.
             assert!(orders.dirty && orders.urgent);

@@ -48,7 +48,7 @@ pub(crate) mod tests;
 
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use littleraft::Context;
@@ -58,6 +58,7 @@ use littleraft::raw::{
 };
 use littleraft_api::etcdserverpb::response_op::Response;
 use littleraft_api::etcdserverpb::{RangeRequest, ResponseOp, TxnRequest, TxnResponse};
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prost::Message;
 use tokio::sync::{oneshot, watch};
 
@@ -146,14 +147,13 @@ struct Shared {
 impl Shared {
     // A panic while the lock is held stops the replica, but reads may continue.
     fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.try_write().unwrap_or_else(|refused| {
-            drop(refused);
+        self.state.try_write().unwrap_or_else(|| {
             self.long_scans.write_waits();
-            self.state.write().unwrap_or_else(PoisonError::into_inner)
+            self.state.write()
         })
     }
 

@@ -3,12 +3,12 @@
 //! least half of the time.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use littleraft_api::etcdserverpb::range_request::SortTarget;
 use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{RangeRequest, TxnRequest};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::check::keys_of_kept_values;
 use super::checkpoint::NEVER_COMPACTED;
@@ -39,8 +39,7 @@ impl LongScans {
     }
 
     fn turn(&self) -> ScanPermit<'_> {
-        let not_before = self.not_before.lock();
-        let mut not_before = not_before.unwrap_or_else(PoisonError::into_inner);
+        let mut not_before = self.not_before.lock();
         if let Some(time) = not_before.take() {
             std::thread::sleep(time.saturating_duration_since(Instant::now()));
         }
@@ -178,7 +177,7 @@ mod tests {
         let walks = LongScans::default();
         let long = Duration::from_millis(20);
         drop(walks.turn());
-        assert_eq!(*walks.not_before.lock().unwrap(), None);
+        assert_eq!(*walks.not_before.lock(), None);
         let mut turn = walks.turn();
         turn.started_at -= long;
         walks.write_waits();

@@ -5,11 +5,11 @@
 //! the log and the store file before they can free any space.
 
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use apps_common::reserve::{FREE_BYTES_MIN, Reserve, Usage};
+use parking_lot::Mutex;
 
 /// The minimum free space required for any write.
 pub const SPACE_BYTES_MIN: u64 = 1 << 20;
@@ -71,7 +71,7 @@ impl Space {
     /// deletion can free any space until they have been flushed.
     pub fn is_full(&self, unflushed_bytes: u64) -> bool {
         // Never wait for another thread's check, because the file system may hang.
-        if let Ok(mut checked) = self.checked.try_lock()
+        if let Some(mut checked) = self.checked.try_lock()
             && checked.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL)
         {
             // The additional multiple is a margin for the puts that are in progress.

@@ -11,9 +11,9 @@
 use std::fs;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use littleraft::raw::{LogId, Stager};
+use parking_lot::Mutex;
 
 use super::disk::Disk;
 use super::error::StoreError;
@@ -77,7 +77,8 @@ impl Staging {
         let path = self.dir.join(name);
         let missing = |why| io::Error::new(ErrorKind::NotFound, why);
         let found = self
-            .received()
+            .received
+            .lock()
             .extract_if(.., |file| file.name == name)
             .next();
         let found = found.ok_or_else(|| missing(format!("{} is missing", path.display())))?;
@@ -97,14 +98,10 @@ impl Staging {
     }
 
     fn remove_if(&self, is_useless: impl Fn(&ReceivedSnapshot) -> bool) {
-        for old in self.received().extract_if(.., |file| is_useless(file)) {
+        for old in self.received.lock().extract_if(.., |file| is_useless(file)) {
             // On failure, removal is retried after the next start.
             drop(remove(&self.dir.join(old.name)));
         }
-    }
-
-    fn received(&self) -> MutexGuard<'_, Vec<ReceivedSnapshot>> {
-        self.received.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -121,7 +118,7 @@ impl Stager for Staging {
         let number = getrandom::u64().map_err(io::Error::other)?;
         let name = format!("{RECEIVED}-{}-{number:x}.redb", position.index);
         data_dir::rename(&arriving, &self.dir.join(&name))?;
-        self.received().push(ReceivedSnapshot {
+        self.received.lock().push(ReceivedSnapshot {
             name: name.clone(),
             index: position.index,
             loaded: Some(loaded),

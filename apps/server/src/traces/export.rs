@@ -1,12 +1,13 @@
 //! Wraps OpenTelemetry's span exporter to add a timeout and report failures.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use opentelemetry_otlp::{ExporterBuildError, RetryPolicy, WithTonicConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::{OTelSdkError, OTelSdkResult};
 use opentelemetry_sdk::trace::{SpanData, SpanExporter};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tonic::transport::{Endpoint, Uri};
 
@@ -44,7 +45,7 @@ impl Exporter {
     }
 
     fn warn(&self, error: &OTelSdkError) {
-        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned = self.warned.lock();
         if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             *warned = Some(Instant::now());
             let collector = &self.collector;

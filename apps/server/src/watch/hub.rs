@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use interavl::IntervalTree;
 use littleraft_api::mvccpb::Event;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -54,10 +55,6 @@ impl Hub {
         }
     }
 
-    fn watches(&self) -> MutexGuard<'_, IntervalTree<Edge, Watches>> {
-        self.watches.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Dispatches writes to streams until the store is closed.
     pub async fn run(&self) {
         let mut revisions = self.reader.revisions();
@@ -83,7 +80,7 @@ impl Hub {
 
     /// If there are no watches, skips ahead to `newest` and returns `true`.
     fn skip(&self, newest: i64) -> bool {
-        let watches = self.watches();
+        let watches = self.watches.lock();
         let is_idle = watches.max_interval_end().is_none();
         if is_idle {
             self.seen.send_replace(newest);
@@ -92,7 +89,7 @@ impl Hub {
     }
 
     fn wake(&self, events: &[Event], upto: i64) {
-        let watches = self.watches();
+        let watches = self.watches.lock();
         for kv in events.iter().filter_map(|event| event.kv.as_ref()) {
             for (_, watches) in watches.iter_overlaps(&one_key(&kv.key)) {
                 for ((_, watch), mailbox) in watches {
@@ -106,7 +103,7 @@ impl Hub {
     /// Wakes all watches. This is needed when writes were compacted before they could be
     /// dispatched. Each watch then determines whether it missed any events.
     fn wake_all(&self, upto: i64) {
-        let watches = self.watches();
+        let watches = self.watches.lock();
         let first = self.seen() + 1;
         for ((_, watch), mailbox) in watches.iter().flat_map(|(_, watches)| watches) {
             mailbox.put(*watch, first);
@@ -164,7 +161,7 @@ impl Hub {
         let Some(keys) = keys(wanted) else {
             return false;
         };
-        let mut watches = self.watches();
+        let mut watches = self.watches.lock();
         let same = watches.entry(keys).or_default();
         same.insert((mailbox.stream, watch), Arc::clone(mailbox));
         true
@@ -173,7 +170,7 @@ impl Hub {
     /// Unregisters a watch.
     pub fn remove(&self, wanted: &EventFilter, watch: i64, mailbox: &Mailbox) {
         let keys = keys(wanted).expect("registered range should not be empty");
-        let mut watches = self.watches();
+        let mut watches = self.watches.lock();
         if let Some(same) = watches.get_mut(&keys) {
             same.remove(&(mailbox.stream, watch));
             if same.is_empty() {

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The pending events of a stream. A mailbox stores at most one revision per watch, regardless of
@@ -63,20 +63,16 @@ impl Mailbox {
         }
     }
 
-    fn due(&self) -> MutexGuard<'_, DueRevisions> {
-        self.due.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records that a watch has events starting at `revision`.
     pub fn put(&self, watch: i64, revision: i64) {
-        self.due().put(watch, revision);
+        self.due.lock().put(watch, revision);
         self.arrived.notify_one();
     }
 
     /// Waits until a watch has pending events. Returns its ID and its first unread revision.
     pub async fn take(&self) -> (i64, i64) {
         loop {
-            if let Some(next) = self.due().take() {
+            if let Some(next) = self.due.lock().take() {
                 return next;
             }
             self.arrived.notified().await;
@@ -85,17 +81,17 @@ impl Mailbox {
 
     /// Removes a watch that has ended.
     pub fn remove(&self, watch: i64) {
-        self.due().remove(watch);
+        self.due.lock().remove(watch);
     }
 
     /// Returns whether a watch has pending events.
     pub fn has(&self, watch: i64) -> bool {
-        self.due().revisions.contains_key(&watch)
+        self.due.lock().revisions.contains_key(&watch)
     }
 
     /// Returns the earliest unread revision across all watches, if any.
     pub fn first(&self) -> Option<i64> {
-        let due = self.due();
+        let due = self.due.lock();
         due.by_revision.first().map(|(revision, _)| *revision)
     }
 }
@@ -110,7 +106,7 @@ mod tests {
         for (watch, revision) in [(1, 10), (2, 20), (3, 31), (3, 30)] {
             mailbox.put(watch, revision);
         }
-        let mut due = mailbox.due();
+        let mut due = mailbox.due.lock();
         for expected in [(1, 10), (2, 20), (3, 30), (1, 11)] {
             assert_eq!(due.take(), Some(expected));
             // The first watch always has more events.
@@ -127,7 +123,7 @@ mod tests {
         }
         mailbox.remove(2);
         assert_eq!(mailbox.first(), Some(10));
-        assert_eq!(mailbox.due().take(), Some((1, 10)));
+        assert_eq!(mailbox.due.lock().take(), Some((1, 10)));
         assert_eq!(mailbox.first(), None);
     }
 }

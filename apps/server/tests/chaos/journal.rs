@@ -1,8 +1,10 @@
 //! The log of injected faults, and the shared clock of a run.
 
 use std::fmt;
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 pub struct Journal {
     started_at: Instant,
@@ -26,14 +28,14 @@ impl Journal {
     }
 
     pub fn note(&self, line: impl Into<String>) {
-        let mut lines = self.lines.lock().expect("lock should not be poisoned");
+        let mut lines = self.lines.lock();
         lines.push((self.elapsed(), line.into()));
     }
 }
 
 impl fmt::Display for Journal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let lines = self.lines.lock().expect("lock should not be poisoned");
+        let lines = self.lines.lock();
         for (at, line) in lines.iter() {
             writeln!(f, "{:>12.3} {line}", at.as_secs_f64() * 1e3)?;
         }

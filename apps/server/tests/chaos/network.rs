@@ -7,9 +7,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -50,7 +51,7 @@ impl Network {
         let mut random = self.random.branch();
         let target = SocketAddr::from(([127, 0, 0, 1], private));
         let servers = Arc::clone(&self.servers);
-        servers.targets.lock().unwrap().insert(public, target);
+        servers.targets.lock().insert(public, target);
         tokio::spawn(async move {
             loop {
                 let Ok((dialer, _)) = listener.accept().await else {
@@ -100,7 +101,7 @@ async fn relay(
 ) -> io::Result<()> {
     let greeting = read_handshake(&mut dialer).await?;
     let from = servers.identify(&greeting).await?;
-    let target = servers.targets.lock().unwrap()[&to];
+    let target = servers.targets.lock()[&to];
     let acceptor = TcpStream::connect(target).await?;
     for stream in [&dialer, &acceptor] {
         stream.set_nodelay(true)?;
@@ -176,12 +177,12 @@ impl Servers {
     /// endpoint ID, so a new ID is found by greeting all servers.
     async fn identify(&self, greeting: &[u8]) -> io::Result<u16> {
         let endpoint = endpoint_at(greeting, HEAD_BYTES)?;
-        let known = self.endpoints.lock().unwrap().get(&endpoint).copied();
+        let known = self.endpoints.lock().get(&endpoint).copied();
         if let Some(server) = known {
             return Ok(server);
         }
         let mut welcomes = JoinSet::new();
-        for (server, target) in self.targets.lock().unwrap().clone() {
+        for (server, target) in self.targets.lock().clone() {
             let greeting = greeting.to_vec();
             welcomes.spawn(async move {
                 let mut stream = TcpStream::connect(target).await?;
@@ -192,7 +193,7 @@ impl Servers {
         }
         while let Some(welcome) = welcomes.join_next().await {
             if let Some((server, _)) = welcome?.ok().filter(|(_, id)| *id == endpoint) {
-                self.endpoints.lock().unwrap().insert(endpoint, server);
+                self.endpoints.lock().insert(endpoint, server);
                 return Ok(server);
             }
         }

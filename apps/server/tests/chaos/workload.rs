@@ -1,11 +1,12 @@
 //! Clients that read and write continuously and record the responses.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use littleraft_history::{Call, Content, Operation};
 use littleraft_launcher::client::Client;
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use crate::journal::Journal;
@@ -77,10 +78,7 @@ impl Workload {
         for client in self.clients {
             client.await.expect("client should not panic");
         }
-        let mut observations = self
-            .observations
-            .lock()
-            .expect("lock should not be poisoned");
+        let mut observations = self.observations.lock();
         std::mem::take(&mut *observations)
     }
 }
@@ -143,10 +141,7 @@ impl Caller {
         let answer = self.store().call(&key, put, false).await;
         self.count(answer);
         if let StoreResponse::Done(_) = answer {
-            let mut observations = self
-                .observations
-                .lock()
-                .expect("lock should not be poisoned");
+            let mut observations = self.observations.lock();
             observations.kept.push((key, value));
         }
     }
@@ -169,10 +164,7 @@ impl Caller {
         if let Some(found) = found {
             self.last = found;
         }
-        let mut observations = self
-            .observations
-            .lock()
-            .expect("lock should not be poisoned");
+        let mut observations = self.observations.lock();
         observations.history.push(Operation {
             client: self.number,
             key,
@@ -197,10 +189,7 @@ impl Caller {
     }
 
     fn count(&mut self, answer: StoreResponse) {
-        let mut observations = self
-            .observations
-            .lock()
-            .expect("lock should not be poisoned");
+        let mut observations = self.observations.lock();
         let count = match answer {
             StoreResponse::Done(_) => &mut observations.counts.answered,
             StoreResponse::Unknown => &mut observations.counts.unknown,

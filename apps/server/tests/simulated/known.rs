@@ -2,10 +2,11 @@
 //! installs a snapshot, its digest is used to look up the matching model state.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use littleraft::raw::RawStateMachine;
 use littleraft_server::store::Store;
+use parking_lot::Mutex;
 
 use crate::model::Model;
 
@@ -31,15 +32,11 @@ fn digest(store: &Store) -> u64 {
 }
 
 impl KnownStates {
-    fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.0.lock().expect("lock should not be poisoned")
-    }
-
     pub fn compare(&self, store: &Store) {
         let digest = digest(store);
         let hash = store.reader().hash().expect("store should not be corrupt");
         let state = (digest, store.reader().compacted());
-        let first = *self.seen().hashes.entry(state).or_insert(hash);
+        let first = *self.0.lock().hashes.entry(state).or_insert(hash);
         assert_eq!(
             first, hash,
             "two stores with digest {digest} have different contents"
@@ -50,27 +47,27 @@ impl KnownStates {
     pub fn model(&self, store: &Store) -> Arc<Model> {
         let model = match digest(store) {
             0 => Some(Arc::default()),
-            digest => self.seen().models.get(&digest).cloned(),
+            digest => self.0.lock().models.get(&digest).cloned(),
         };
         let model = model.expect("store state should match a known model");
-        self.seen().last = model.clone();
+        self.0.lock().last = model.clone();
         model
     }
 
     /// Records the model for the store's state after a command.
     pub fn note(&self, store: &Store, model: Model) {
-        self.seen().models.insert(digest(store), Arc::new(model));
+        self.0.lock().models.insert(digest(store), Arc::new(model));
     }
 
     pub fn last(&self) -> Arc<Model> {
-        self.seen().last.clone()
+        self.0.lock().last.clone()
     }
 
     pub fn count(&self, situation: &'static str, more: u64) {
-        *self.seen().counts.entry(situation).or_default() += more;
+        *self.0.lock().counts.entry(situation).or_default() += more;
     }
 
     pub fn counts(&self) -> BTreeMap<&'static str, u64> {
-        self.seen().counts.clone()
+        self.0.lock().counts.clone()
     }
 }

@@ -6,7 +6,6 @@
 
 use std::collections::HashMap;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
@@ -15,6 +14,7 @@ use jsonwebtoken::{
     Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, decode_header, encode,
 };
 use littleraft::membership::ReplicaId;
+use parking_lot::Mutex;
 use rcgen::{KeyPair, PKCS_ED25519};
 
 use super::{Claims, now};
@@ -89,7 +89,7 @@ impl Simple {
 
     /// Refreshes a recently used token. Returns `None` if the token is not in the cache.
     fn refresh_cached(&self, token: &str) -> Option<CachedToken> {
-        let mut all = self.used();
+        let mut all = self.used.lock();
         let used = all.get_mut(token).filter(|used| self.is_recent(used))?;
         used.last = Instant::now();
         Some(used.clone())
@@ -117,7 +117,7 @@ impl Simple {
             key,
             last: Instant::now(),
         };
-        let mut all = self.used();
+        let mut all = self.used.lock();
         all.retain(|_, used| self.is_recent(used));
         all.insert(token.to_owned(), used);
         Some(claims)
@@ -125,10 +125,6 @@ impl Simple {
 
     fn is_recent(&self, used: &CachedToken) -> bool {
         used.last.elapsed() < self.ttl
-    }
-
-    fn used(&self) -> MutexGuard<'_, HashMap<String, CachedToken>> {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

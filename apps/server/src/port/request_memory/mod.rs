@@ -13,13 +13,14 @@ mod tests;
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream};
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use futures_util::stream::{Fuse, try_unfold};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
@@ -76,10 +77,6 @@ struct Buffer {
     permit: Option<Permit>,
     /// The outcome of the body, once it has ended.
     end: Option<Result<(), Status>>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl RequestBudget {
@@ -164,7 +161,7 @@ impl RequestBudget {
             bytes: waiting,
             permit,
             end,
-        } = &mut *lock(&call.buffer);
+        } = &mut *call.buffer.lock();
         let connection_bytes = self.connection_bytes.load(Ordering::Relaxed);
         if end.is_some() || connection_bytes + bytes.len() > CONNECTION_BYTES_MAX {
             return Err(too_many_requests());
@@ -181,7 +178,7 @@ impl RequestBudget {
     /// message becomes the oldest.
     fn reject_oldest_calls(&self) {
         loop {
-            let mut all = lock(&self.all);
+            let mut all = self.all.lock();
             let is_full = all.bytes > ALL_BYTES_MAX;
             let Some((_, oldest)) = is_full.then(|| all.calls.pop_first()).flatten() else {
                 return;
@@ -198,7 +195,7 @@ impl RequestBudget {
 impl Call {
     /// Ends the body. An error also discards the buffered bytes.
     fn end(&self, end: Result<(), Status>) {
-        let mut buffer = lock(&self.buffer);
+        let mut buffer = self.buffer.lock();
         if end.is_err() {
             (buffer.bytes, buffer.permit, buffer.end) = (BytesMut::new(), None, None);
         }
@@ -227,7 +224,7 @@ impl Messages {
                 self.max_bytes
             };
             {
-                let mut buffer = lock(&self.call.buffer);
+                let mut buffer = self.call.buffer.lock();
                 if let Some(length) = self.framing.find_end(&buffer.bytes, max_bytes)? {
                     let message = buffer.take(length);
                     drop(buffer);
@@ -275,7 +272,7 @@ struct Permit {
 
 impl Permit {
     fn new(memory: &RequestBudget, call: &Arc<Call>) -> Self {
-        let mut all = lock(&memory.all);
+        let mut all = memory.all.lock();
         all.last_number += 1;
         let number = all.last_number;
         all.calls.insert(number, Arc::downgrade(call));
@@ -287,7 +284,7 @@ impl Permit {
     }
 
     fn resize(&mut self, bytes: usize) {
-        let mut all = lock(&self.memory.all);
+        let mut all = self.memory.all.lock();
         all.bytes = all.bytes + bytes - self.bytes;
         let connection = &self.memory.connection_bytes;
         connection.fetch_add(bytes, Ordering::Relaxed);
@@ -299,6 +296,6 @@ impl Permit {
 impl Drop for Permit {
     fn drop(&mut self) {
         self.resize(0);
-        lock(&self.memory.all).calls.remove(&self.number);
+        self.memory.all.lock().calls.remove(&self.number);
     }
 }

@@ -71,7 +71,7 @@ async fn messages_are_reassembled_from_any_split() {
             for message in sent {
                 assert_eq!(messages.next().await.unwrap().unwrap(), message);
             }
-            assert_eq!(lock(&memory.all).bytes, 0);
+            assert_eq!(memory.all.lock().bytes, 0);
         }
     }
 }
@@ -96,7 +96,7 @@ async fn global_limit_rejects_the_oldest_request() {
     for _ in 0..=ALL_BYTES_MAX / MESSAGE_BYTES_MAX {
         calls.push(unfinished(&first.next(), &login).await);
     }
-    assert!(lock(&first.all).bytes <= ALL_BYTES_MAX);
+    assert!(first.all.lock().bytes <= ALL_BYTES_MAX);
     assert_eq!(rejection(&mut calls[0]), Some(Code::ResourceExhausted));
     assert!(calls[1..].iter_mut().all(|call| rejection(call).is_none()));
 }

@@ -1,8 +1,10 @@
 //! Tests of file corruption, both at rest and while the store is running. Corruption must be either
 //! detected or harmless, so that corrupt data is never used.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::*;
 use crate::store::record::{Record, Revision};
@@ -23,7 +25,7 @@ pub(crate) struct File {
 
 impl File {
     fn bytes(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.bytes.lock().unwrap()
+        self.bytes.lock()
     }
 
     /// Returns the total number of bytes read.

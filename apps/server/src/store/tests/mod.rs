@@ -542,7 +542,7 @@ fn reads_continue_while_a_snapshot_is_synced() {
     driven.store.flush().unwrap();
     let reader = driven.reader();
     driven.store.restore(&mut &snapshot[..]).unwrap();
-    let held = file.flush.lock().unwrap();
+    let held = file.flush.lock();
     let flushes = file.flushes();
     let restored = thread::spawn(move || driven.commit());
     while file.flushes() == flushes {
@@ -658,7 +658,7 @@ fn long_scans_run_one_at_a_time() {
     let long = shared.turn(&[range(b"many0")]);
     assert!(long.is_some());
     assert!(
-        shared.long_scans.not_before.try_lock().is_err(),
+        shared.long_scans.not_before.is_locked(),
         "other long scans should wait"
     );
     assert!(

@@ -1,10 +1,11 @@
 //! A background write workload that records the outcome of each write.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use littleraft_launcher::client::{Client, Outcome};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
@@ -91,7 +92,8 @@ impl Writer {
     pub fn acknowledged_since(&self, since: Instant) -> oneshot::Receiver<Instant> {
         let (sender, receiver) = oneshot::channel();
         self.shared
-            .record()
+            .record
+            .lock()
             .waiting
             .push(WriteWaiter { since, sender });
         receiver
@@ -99,7 +101,7 @@ impl Writer {
 
     /// Returns the number of acknowledged writes.
     pub fn acknowledged(&self) -> usize {
-        self.shared.record().ledger.acknowledged()
+        self.shared.record.lock().ledger.acknowledged()
     }
 
     /// Stops the workload, waits for in-flight writes and returns the ledger.
@@ -108,7 +110,7 @@ impl Writer {
         for lane in self.lanes {
             lane.await.expect("writer task should not panic");
         }
-        std::mem::take(&mut self.shared.record().ledger)
+        std::mem::take(&mut self.shared.record.lock().ledger)
     }
 }
 
@@ -123,12 +125,8 @@ impl Shared {
         used.next().unwrap_or(at)
     }
 
-    fn record(&self) -> MutexGuard<'_, Record> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn note(&self, key: String, started_at: Instant, outcome: Outcome) {
-        let mut record = self.record();
+        let mut record = self.record.lock();
         record.ledger.note(key, outcome);
         if !matches!(outcome, Outcome::Acknowledged { .. }) {
             return;

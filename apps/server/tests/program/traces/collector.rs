@@ -1,6 +1,6 @@
 //! An in-memory trace collector.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
@@ -12,6 +12,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
+use parking_lot::Mutex;
 use tonic::transport::server::{Server, TcpIncoming};
 use tonic::{Request, Response, Status};
 
@@ -25,7 +26,7 @@ impl TraceService for Collector {
         &self,
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
-        let mut spans = self.0.lock().expect("lock should not be poisoned");
+        let mut spans = self.0.lock();
         for sent in request.into_inner().resource_spans {
             let sender = sent.resource.unwrap_or_default().attributes;
             for mut span in sent.scope_spans.into_iter().flat_map(|scope| scope.spans) {
@@ -56,7 +57,7 @@ impl Collector {
     }
 
     pub fn spans(&self) -> Vec<Span> {
-        self.0.lock().expect("lock should not be poisoned").clone()
+        self.0.lock().clone()
     }
 
     /// Waits for the request span in `trace`.
