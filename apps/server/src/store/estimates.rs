@@ -50,7 +50,7 @@ impl Reader {
 
     /// Estimates the size of the list of all leases.
     pub fn estimate_lease_list_bytes(&self) -> u64 {
-        self.shared.read().leases.all().size() as u64 * LISTED_LEASE_BYTES
+        self.shared.read().leases.all().len() as u64 * LISTED_LEASE_BYTES
     }
 
     /// Estimates the response size of a transaction, or of a put or deletion that returns previous

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::{Bound, Range};
 
 use bytes::Bytes;
-use rpds::RedBlackTreeMapSync;
+use imbl::OrdMap;
 use tokio::sync::watch;
 
 use super::Reader;
@@ -21,7 +21,7 @@ const LEASE_BYTES: u64 = 400;
 /// Invariant: `ends` contains every lease, and `keys` and `bound` are inverses of each other.
 #[derive(Debug, Default)]
 pub struct Leases {
-    all: RedBlackTreeMapSync<i64, Lease>,
+    all: OrdMap<i64, Lease>,
     /// The lease deadlines as known to this replica.
     pub(super) ends: Deadlines,
     /// The keys attached to each lease. Leases without keys are omitted.
@@ -33,7 +33,7 @@ pub struct Leases {
 impl Leases {
     /// Creates the table from existing leases. Their keys are added later with
     /// [`note`](Self::note).
-    pub fn new(all: RedBlackTreeMapSync<i64, Lease>) -> Self {
+    pub fn new(all: OrdMap<i64, Lease>) -> Self {
         let mut ends = Deadlines::default();
         all.values().for_each(|lease| ends.begin(lease, 0));
         Self {
@@ -44,13 +44,13 @@ impl Leases {
     }
 
     /// Returns all leases by ID.
-    pub fn all(&self) -> &RedBlackTreeMapSync<i64, Lease> {
+    pub fn all(&self) -> &OrdMap<i64, Lease> {
         &self.all
     }
 
     /// Returns the approximate memory used by the leases, excluding their keys.
     pub fn bytes(&self) -> u64 {
-        self.all.size() as u64 * LEASE_BYTES
+        self.all.len() as u64 * LEASE_BYTES
     }
 
     /// Returns whether a lease has a key in this span.
@@ -83,7 +83,7 @@ impl Leases {
     /// Adds a lease whose TTL starts at `now`.
     pub fn add(&mut self, lease: Lease, now: u64) {
         self.ends.begin(&lease, now);
-        self.all.insert_mut(lease.id, lease);
+        self.all.insert(lease.id, lease);
     }
 
     /// Stores the remaining TTL of `checkpoint`, if its lease still exists.
@@ -99,7 +99,7 @@ impl Leases {
     /// [`note`](Self::note).
     pub fn remove(&mut self, id: i64) {
         self.ends.remove(id);
-        self.all.remove_mut(&id);
+        self.all.remove(&id);
     }
 
     /// Updates the lease attachment of a written key. A deletion, or a write without a lease,

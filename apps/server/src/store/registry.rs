@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use prost::Message;
-use rpds::RedBlackTreeMapSync;
 
 use crate::command::{Auth, Lease, MemberAttributes, StoredRegistry};
 
@@ -20,7 +20,7 @@ pub struct Registry {
     /// The users, roles and permissions.
     pub auth: Arc<Auth>,
     /// The leases by ID.
-    pub leases: RedBlackTreeMapSync<i64, Lease>,
+    pub leases: OrdMap<i64, Lease>,
 }
 
 impl Registry {

@@ -81,7 +81,7 @@ impl Shared {
     }
 
     fn has_many_leases(&self) -> bool {
-        self.read().leases.all().size() as u64 >= LONG_READ_KEYS
+        self.read().leases.all().len() as u64 >= LONG_READ_KEYS
     }
 
     /// Returns whether these ranges contain at least `keys` keys in total. At most `keys` keys are

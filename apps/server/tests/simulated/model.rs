@@ -28,7 +28,7 @@ pub struct Model {
     raised: i64,
     keys: BTreeMap<u8, KeyValue>,
     leases: BTreeSet<i64>,
-    pub events: rpds::VectorSync<Event>,
+    pub events: imbl::Vector<Event>,
     pub rights: AuthModel,
 }
 
@@ -154,7 +154,7 @@ impl Model {
     }
 
     fn note(&mut self, kind: EventType, kv: KeyValue, prev_kv: Option<KeyValue>) {
-        self.events.push_back_mut(Event {
+        self.events.push_back(Event {
             r#type: kind.into(),
             kv: Some(kv),
             prev_kv,
