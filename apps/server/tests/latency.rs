@@ -3,9 +3,7 @@
 //! These are benchmarks, so they need an optimized build and an idle host. `.ci/long latency` runs
 //! them, with the path of etcd's binary in `LITTLE_RAFT_ETCD`.
 
-mod bound;
 mod common;
-mod sorting;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -16,9 +14,9 @@ use littleraft_test_support::skipped;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use bound::block_on;
 use common::Server;
-use sorting::{put, sort};
+use common::sorting::{put, sort};
+use common::timeouts::block_on;
 
 const KEYS: usize = 30_000;
 /// etcd's limit on operations per transaction.

@@ -20,8 +20,6 @@ mod settings;
 mod stale;
 mod store;
 mod verdict;
-#[path = "../watches/mod.rs"]
-mod watches;
 mod workload;
 
 use std::sync::Arc;

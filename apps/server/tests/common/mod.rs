@@ -1,6 +1,13 @@
-//! Helpers for running servers as child processes.
+//! The helpers that the test binaries share. [`Server`] runs a server as a child process.
 
 #![allow(dead_code, unused_imports)] // not every test binary uses every helper
+
+pub mod hostile;
+pub mod seeded;
+pub mod sorting;
+pub mod timeouts;
+pub mod tmpfs;
+pub mod watches;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -15,7 +22,8 @@ pub use littleraft_launcher::{TestDir, free_port, free_url};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
+/// The path of the server's binary.
+pub const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
 /// The timeout for one step of a test. It only detects hangs, so a busy host never reaches it.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// An election timeout that a busy host does not reach. It also raises the request timeout to

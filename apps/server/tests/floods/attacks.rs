@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
-use crate::hostile::*;
+use crate::common::hostile::*;
 
 /// The names of all attacks. Each one targets all applicable ports at once.
 pub const WAYS: [&str; 9] = [

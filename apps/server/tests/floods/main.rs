@@ -7,8 +7,6 @@
 mod attacks;
 #[path = "../common/mod.rs"]
 mod common;
-#[path = "../hostile/mod.rs"]
-mod hostile;
 
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
@@ -19,8 +17,8 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use attacks::{Target, WAYS};
+use common::hostile::{add_users, fill, log_in, with_token};
 use common::{Server, free_port};
-use hostile::{add_users, fill, log_in, with_token};
 
 const SLOWER_MAX: f64 = 5.0;
 const MEMORY_MAX: u64 = 2 << 30;

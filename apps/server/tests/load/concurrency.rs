@@ -2,7 +2,7 @@
 
 use tokio::sync::Semaphore;
 
-use crate::bound;
+use crate::common::timeouts;
 
 /// The number of tests that run at once.
 static PLACES: Semaphore = Semaphore::const_new(3);
@@ -13,5 +13,5 @@ pub fn block_on<T>(scenario: impl Future<Output = T>) -> T {
     let waiting = tokio::runtime::Builder::new_current_thread().build();
     let waiting = waiting.expect("runtime should start");
     let _place = waiting.block_on(PLACES.acquire());
-    bound::block_on(scenario)
+    timeouts::block_on(scenario)
 }

@@ -9,8 +9,8 @@ use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_launcher::client::Outcome;
 use tonic::Code;
 
+use crate::common::tmpfs::Disk;
 use crate::concurrency::block_on;
-use crate::fixtures::Disk;
 use crate::three::TestCluster;
 use crate::three::replicas::COUNT;
 

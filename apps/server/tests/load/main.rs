@@ -4,14 +4,10 @@
 // Some imports and helpers are used only by tests that need Linux.
 #![cfg_attr(not(target_os = "linux"), allow(unused_imports, dead_code))]
 
-#[path = "../bound/mod.rs"]
-mod bound;
 #[path = "../common/mod.rs"]
 mod common;
 mod concurrency;
 mod failover;
-#[path = "../fixtures/mod.rs"]
-mod fixtures;
 #[cfg(target_os = "linux")]
 mod full_disk;
 mod kill;
@@ -23,5 +19,3 @@ mod three;
 mod unknown_peers;
 mod unread;
 mod watch_failover;
-#[path = "../watches/mod.rs"]
-mod watches;

@@ -10,8 +10,8 @@ use tokio::sync::Semaphore;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::common::Server;
+use crate::common::watches::{Watches, revision, watch};
 use crate::concurrency::block_on;
-use crate::watches::{Watches, revision, watch};
 
 const PREFIXES: usize = 200;
 /// The number of operations per transaction, which is within the server's limit.

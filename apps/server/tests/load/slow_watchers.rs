@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
 use crate::common::Server;
+use crate::common::watches::{Watches, watch};
 use crate::concurrency::block_on;
-use crate::watches::{Watches, watch};
 
 const CONNECTIONS: usize = 20;
 const STREAMS: usize = 10_000;

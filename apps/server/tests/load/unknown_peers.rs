@@ -11,9 +11,8 @@ use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_api::mvccpb::KeyValue;
 use tonic::{Code, Status};
 
-use crate::common::{Server, disable_elections, free_url};
+use crate::common::{PROGRAM, Server, disable_elections, free_url};
 use crate::concurrency::block_on;
-use crate::fixtures::PROGRAM;
 use crate::three::TestCluster;
 use crate::three::ledger::Ledger;
 use crate::three::replicas::COUNT;

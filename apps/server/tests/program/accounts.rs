@@ -11,7 +11,7 @@ use littleraft_api::etcdserverpb::{
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 
-use crate::bound::block_on;
+use crate::common::timeouts::block_on;
 use crate::common::when_available;
 
 /// The flag that authenticates a client command as root.

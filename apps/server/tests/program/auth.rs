@@ -22,10 +22,10 @@ use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-use crate::bound::block_on;
 use crate::common::Server;
+use crate::common::timeouts::block_on;
+use crate::common::watches::{Watches, watch};
 use crate::transcript::{CHEAP_PASSWORDS, Transcript, compare};
-use crate::watches::{Watches, watch};
 
 /// Wraps `message` in a request that carries `token`.
 fn by<T>(token: &str, message: T) -> Request<T> {

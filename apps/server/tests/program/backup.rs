@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use crate::bound::{BOUND, ended};
+use crate::common::timeouts::{BOUND, ended};
 use crate::common::{Server, TestDir, free_url};
 use crate::ctl::{after, ctl, members, revision, soon, text, until};
 use crate::terminal::terminal;

@@ -13,9 +13,10 @@ use littleraft_launcher::client::Outcome;
 use littleraft_test_support::skipped;
 use littleraft_wal::{OfflineWal, Options, RealDisk};
 
-use crate::bound::{block_on, ended};
-use crate::common::{Server, free_url, when_available};
-use crate::fixtures::{Disk, FailedStart, PROGRAM, SeededServer, TIMEOUT, WRITES, value};
+use crate::common::seeded::{FailedStart, SeededServer, WRITES, value};
+use crate::common::timeouts::{block_on, ended};
+use crate::common::tmpfs::Disk;
+use crate::common::{PROGRAM, Server, TIMEOUT, free_url, when_available};
 
 #[test]
 fn port_in_use_is_reported() {

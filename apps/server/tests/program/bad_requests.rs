@@ -17,8 +17,8 @@ use littleraft_api::lock::{LockRequest, UnlockRequest};
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-use crate::bound::block_on;
 use crate::common::Server;
+use crate::common::timeouts::block_on;
 use crate::transcript::{CHEAP_PASSWORDS, Transcript, compare};
 
 fn put(key: &'static str) -> PutRequest {

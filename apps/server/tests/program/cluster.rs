@@ -7,7 +7,7 @@ use bytes::Bytes;
 use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
 
-use crate::bound::block_on;
+use crate::common::timeouts::block_on;
 use crate::common::{Server, TIMEOUT, free_url, http};
 use crate::ctl::until;
 

@@ -13,9 +13,9 @@ use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
 use rustix::process::{Resource, Rlimit, getrlimit, prlimit, setrlimit};
 use tonic::transport::Channel;
 
-use crate::bound::{self, block_on};
 use crate::common::Server;
-use crate::hostile::HTTP_2;
+use crate::common::hostile::HTTP_2;
+use crate::common::timeouts::{self, block_on};
 use crate::random::Random;
 
 const FILES: usize = 200;
@@ -246,7 +246,7 @@ fn malformed_frames_close_only_their_connection() {
     let address = server.client_url.replace("http://", "");
     let send = |frames: &[u8]| {
         let mut stream = TcpStream::connect(&address).expect("server should accept connections");
-        let wait = stream.set_read_timeout(Some(bound::BOUND));
+        let wait = stream.set_read_timeout(Some(timeouts::BOUND));
         wait.expect("timeout should be set");
         stream.write_all(HTTP_2).expect("request should be sent");
         // The server may close the connection before everything is sent.

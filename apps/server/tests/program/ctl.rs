@@ -3,8 +3,8 @@
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-use crate::bound::output;
 use crate::common::TIMEOUT;
+use crate::common::timeouts::output;
 
 /// Client timeouts that exceed the server's, so that a busy host does not reach them.
 pub const LONG_TIMEOUTS: [&str; 2] = ["--dial-timeout=30s", "--command-timeout=30s"];

@@ -19,8 +19,8 @@ use littleraft_test_support::skipped;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::bound;
 use crate::common::Server;
+use crate::common::timeouts;
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -91,7 +91,7 @@ fn compare(name: &str, steps: Vec<Step>) {
     };
     let etcd = Server::etcd(Path::new(&etcd));
     let ours = Server::ours();
-    let differences = bound::block_on(async {
+    let differences = timeouts::block_on(async {
         let mut etcd = etcd.kv().await;
         let mut ours = ours.kv().await;
         let mut differences = Vec::new();

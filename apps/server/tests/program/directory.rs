@@ -8,10 +8,10 @@ use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::bound::output;
-use crate::common::{TIMEOUT, free_url};
+use crate::common::seeded::{FailedStart, SeededServer};
+use crate::common::timeouts::output;
+use crate::common::{PROGRAM, TIMEOUT, free_url};
 use crate::ctl::{self, soon};
-use crate::fixtures::{FailedStart, PROGRAM, SeededServer};
 
 /// A failed start must not leave a data directory behind, because that directory would record
 /// members that never existed.

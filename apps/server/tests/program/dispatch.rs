@@ -9,7 +9,7 @@ use littleraft_test_support::skipped;
 use tonic::body::Body;
 use tonic::codegen::Service;
 
-use crate::bound::{BOUND, block_on};
+use crate::common::timeouts::{BOUND, block_on};
 use crate::common::{Server, TWO_AND_A_WITNESS, free_port};
 use crate::ctl::{ctl, soon, text, until};
 

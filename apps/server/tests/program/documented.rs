@@ -8,7 +8,7 @@ use std::process::Command;
 use clap::Args;
 use littleraft_server::config::{EtcdFlags, ServeArgs};
 
-use crate::bound::{self, block_on};
+use crate::common::timeouts::{self, block_on};
 use crate::common::{Server, http};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
@@ -89,7 +89,7 @@ fn every_flag_is_documented_correctly() {
     let rest = ["same", "differs: ", "extension: "].map(|word| begins(word).len());
     assert_eq!(rest.iter().sum::<usize>() + without_effect.len(), all.len());
     for flag in rejected {
-        let serve = bound::output(Command::new(PROGRAM).args(["serve", &format!("{flag}=x")]));
+        let serve = timeouts::output(Command::new(PROGRAM).args(["serve", &format!("{flag}=x")]));
         let logged = String::from_utf8_lossy(&serve.stderr).into_owned();
         assert!(
             serve.status.code() == Some(2) && logged.contains(&flag),

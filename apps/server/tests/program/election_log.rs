@@ -3,9 +3,9 @@
 use littleraft_test_support::skipped;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::bound::block_on;
 use crate::cluster::leader;
 use crate::common::Server;
+use crate::common::timeouts::block_on;
 use crate::ctl::{ctl, soon, until};
 use crate::flushed::strace;
 

@@ -18,10 +18,10 @@ use littleraft_test_support::skipped;
 use serde_json::Value;
 
 use crate::accounts::{Accounts, ROOT};
-use crate::bound::{self, block_on};
+use crate::common::timeouts::{self, block_on};
+use crate::common::watches::Watches;
 use crate::common::{Server, TestDir};
 use crate::ctl::{self, after, ctl, soon, text};
-use crate::watches::Watches;
 
 /// The revision at which the scenario compacts.
 const COMPACTED: i64 = 12;
@@ -188,7 +188,7 @@ fn restore(program: &Path, args: &[&str], server: &mut Server) -> String {
         .map(|flag| [flag.to_owned(), server.flag(flag)])
         .concat();
     let mut command = Command::new(program);
-    let ended = bound::output(command.args(["snapshot", "restore"]).args(args).args(flags));
+    let ended = timeouts::output(command.args(["snapshot", "restore"]).args(args).args(flags));
     assert!(ended.status.success(), "{ended:?}");
     server.restart();
     text(&ended.stdout)

@@ -10,10 +10,9 @@ use bytes::Bytes;
 use littleraft_api::etcdserverpb::PutRequest;
 use littleraft_test_support::skipped;
 
-use crate::bound::block_on;
-use crate::common::{Server, free_url};
+use crate::common::timeouts::block_on;
+use crate::common::{PROGRAM, Server, free_url};
 use crate::ctl::soon;
-use crate::fixtures::PROGRAM;
 
 const WRITES: usize = 40;
 

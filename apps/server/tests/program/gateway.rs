@@ -9,7 +9,7 @@ use std::time::Duration;
 use littleraft_test_support::skipped;
 use serde_json::{Value, json};
 
-use crate::bound;
+use crate::common::timeouts;
 use crate::common::{Server, TIMEOUT, TWO_AND_A_WITNESS, http};
 
 /// A response that is being read.
@@ -176,7 +176,7 @@ fn gateway_responses_match_etcd() {
     };
     let etcd = Server::etcd(Path::new(&etcd));
     let ours = Server::ours();
-    bound::block_on(async {
+    timeouts::block_on(async {
         etcd.serves().await;
         ours.serves().await;
         etcd.has_agreed_on_a_version().await;
@@ -224,7 +224,7 @@ impl Server {
 #[test]
 fn token_is_accepted_with_and_without_bearer_prefix() {
     let server = Server::ours_with(&["--bcrypt-cost=4"]);
-    bound::block_on(server.serves());
+    timeouts::block_on(server.serves());
     let login = r#"{"name":"root","password":"secret"}"#;
     for (path, body) in [
         ("/v3/auth/user/add", login),
@@ -249,7 +249,7 @@ fn token_is_accepted_with_and_without_bearer_prefix() {
 #[test]
 fn watch_streams_events_as_they_happen() {
     let server = Server::ours();
-    bound::block_on(server.serves());
+    timeouts::block_on(server.serves());
     let mut watch = post(&server, "/v3/watch", r#"{"create_request":{"key":"Zm9v"}}"#);
     let created = watch.next().expect("stream should continue");
     assert_eq!(created["result"]["created"], json!(true), "{created}");
@@ -265,7 +265,7 @@ fn watch_streams_events_as_they_happen() {
 #[test]
 fn malformed_requests_are_rejected() {
     let server = Server::ours();
-    bound::block_on(server.serves());
+    timeouts::block_on(server.serves());
     let large = format!(r#"{{"key":"{}"}}"#, "a".repeat(5 << 20));
     let deep = r#"{"success":[{"request_txn":"#.repeat(200);
     for (path, body, code) in [
@@ -290,7 +290,7 @@ fn malformed_requests_are_rejected() {
 fn witness_redirects_clients_to_other_members() {
     let three = Server::cluster(TWO_AND_A_WITNESS);
     let witness = &three[2];
-    bound::block_on(witness.channel());
+    timeouts::block_on(witness.channel());
     let mut answer = post(witness, "/v3/kv/range", r#"{"key":"Zm9v"}"#);
     let text = answer
         .next()
@@ -306,7 +306,7 @@ fn witness_redirects_clients_to_other_members() {
 #[test]
 fn denied_keep_alive_has_an_error_status() {
     let server = Server::ours_with(&["--bcrypt-cost=4"]);
-    bound::block_on(server.serves());
+    timeouts::block_on(server.serves());
     let guest = r#"{"name":"guest","password":"secret"}"#;
     for (path, body) in [
         ("/v3/lease/grant", r#"{"ID":7,"TTL":600}"#),

@@ -11,9 +11,9 @@ use littleraft_api::etcdserverpb::PutRequest;
 use littleraft_server::command::command::Kind;
 use littleraft_server::store::{Store, encode};
 
+use crate::common::tmpfs::Disk;
 use crate::common::{Server, TWO_AND_A_WITNESS, http};
 use crate::ctl::{ctl, members, soon, until};
-use crate::fixtures::Disk;
 
 const VALUE: &str = "a value that is found in the files";
 const WAITING: &str = "cannot enter a cluster yet";

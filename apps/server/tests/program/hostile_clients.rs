@@ -22,10 +22,10 @@ use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::bound::{BOUND, block_on};
+use crate::common::hostile::*;
+use crate::common::timeouts::{BOUND, block_on};
 use crate::common::{Server, TIMEOUT, TestDir, free_port, http, when_available};
 use crate::ctl::until;
-use crate::hostile::*;
 
 /// Returns the number of the server's threads (`task`) or open files (`fd`).
 fn count(server: &Server, what: &str) -> usize {

@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
-use crate::bound::{BOUND, ended};
 use crate::common::Server;
+use crate::common::timeouts::{BOUND, ended};
 use crate::ctl::{after, soon, text};
 
 /// A command running in the background, which is killed on drop.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use littleraft_api::etcdserverpb::PutRequest;
 use tonic::Code;
 
-use crate::bound::{BOUND, block_on};
+use crate::common::timeouts::{BOUND, block_on};
 use crate::common::{Server, TWO_AND_A_WITNESS, TestDir, http};
 use crate::ctl::{soon, text, until};
 

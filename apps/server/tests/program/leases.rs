@@ -20,7 +20,7 @@ use tonic::Response;
 use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;
 
-use crate::bound::block_on;
+use crate::common::timeouts::block_on;
 use crate::common::{Server, TIMEOUT};
 use crate::transcript::{Transcript, compare};
 

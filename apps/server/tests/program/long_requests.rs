@@ -2,9 +2,9 @@
 
 use littleraft_api::etcdserverpb::PutRequest;
 
-use crate::bound::block_on;
 use crate::common::Server;
-use crate::sorting::{put, sort};
+use crate::common::sorting::{put, sort};
+use crate::common::timeouts::block_on;
 
 /// Returns the server's peak resident memory in KiB.
 #[cfg(target_os = "linux")]

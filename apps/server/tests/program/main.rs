@@ -12,8 +12,6 @@ mod auth;
 mod backup;
 mod bad_input;
 mod bad_requests;
-#[path = "../bound/mod.rs"]
-mod bound;
 mod client;
 mod cluster;
 #[path = "../common/mod.rs"]
@@ -29,14 +27,10 @@ mod election_log;
 mod etcd_format;
 mod etcd_migration;
 mod expiry;
-#[path = "../fixtures/mod.rs"]
-mod fixtures;
 #[cfg(target_os = "linux")]
 mod flushed;
 mod gateway;
 mod healing;
-#[path = "../hostile/mod.rs"]
-mod hostile;
 mod hostile_clients;
 mod jwt_keys;
 mod keep_alive;
@@ -61,20 +55,15 @@ mod rejoining;
 #[cfg(target_os = "linux")]
 mod reserve;
 mod serve;
-#[path = "../sorting/mod.rs"]
-mod sorting;
 mod stale_state;
 mod terminal;
 mod tls;
 mod tls_rules;
 mod tokens;
 mod traces;
-#[path = "../transcript/mod.rs"]
 mod transcript;
 mod unread_backups;
 mod users;
 mod watch;
 mod watch_command;
-#[path = "../watches/mod.rs"]
-mod watches;
 mod witness;

@@ -9,7 +9,7 @@ use littleraft_api::health::health_check_response::ServingStatus;
 use littleraft_api::health::health_client::HealthClient;
 use tonic::Code;
 
-use crate::bound::block_on;
+use crate::common::timeouts::block_on;
 use crate::common::{Server, TestDir, http};
 use crate::ctl::{ctl, soon, text, until};
 

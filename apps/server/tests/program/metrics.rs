@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use littleraft_test_support::skipped;
 
-use crate::bound;
+use crate::common::timeouts;
 use crate::common::{Server, TIMEOUT, TWO_AND_A_WITNESS, free_url, http};
 use crate::ctl::{soon, until};
 
@@ -94,7 +94,7 @@ fn metric_types_and_labels_match_etcd() {
     };
     let etcd = Server::etcd_with(Path::new(&etcd), &["--metrics=extensive"]);
     let ours = Server::ours_with(&["--metrics=extensive"]);
-    bound::block_on(async {
+    timeouts::block_on(async {
         for server in [&etcd, &ours] {
             serves(server).await;
         }
@@ -120,10 +120,10 @@ fn write_and_its_fsync_are_counted_and_timed() {
             "grpc_server_handled_total{{grpc_code=\"{code}\",grpc_method=\"Put\",grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"}}"
         )
     };
-    bound::block_on(serves(&server));
+    timeouts::block_on(serves(&server));
     let before = page(&server);
     assert_eq!(value(&before, &calls("OK")), Some(0.0));
-    bound::block_on(async {
+    timeouts::block_on(async {
         let client = server.client();
         client.put("a", "1", TIMEOUT).await;
         // An empty key is rejected.
@@ -171,7 +171,7 @@ fn write_and_its_fsync_are_counted_and_timed() {
 #[test]
 fn leader_times_round_trips() {
     let servers = Server::three();
-    bound::block_on(async {
+    timeouts::block_on(async {
         for server in &servers {
             serves(server).await;
         }
@@ -223,7 +223,7 @@ fn key_count_excludes_old_versions_and_deleted_keys() {
 #[test]
 fn witness_exports_log_metrics_but_no_store_metrics() {
     let group = Server::cluster(TWO_AND_A_WITNESS);
-    let page = bound::block_on(async {
+    let page = timeouts::block_on(async {
         drop(group[2].channel().await);
         loop {
             let page = page(&group[2]);

@@ -14,7 +14,7 @@ use littleraft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 use littleraft_server::config::ServeArgs;
 use littleraft_test_support::skipped;
 
-use crate::bound::{self, BOUND, block_on};
+use crate::common::timeouts::{self, BOUND, block_on};
 use crate::common::{Server, TestDir, free_port};
 use crate::ctl::{self, soon};
 
@@ -126,7 +126,7 @@ fn keys_can_be_arbitrary_bytes() {
     let run = |args: &[&[u8]]| {
         let args = args.iter().map(|arg| OsStr::from_bytes(arg));
         let mut command = Command::new(env!("CARGO_BIN_EXE_little-raft"));
-        let output = bound::output(command.args(["--endpoints", &server.client_url]).args(args));
+        let output = timeouts::output(command.args(["--endpoints", &server.client_url]).args(args));
         assert!(output.status.success(), "{output:?}");
         output.stdout
     };
@@ -157,7 +157,7 @@ fn file_system_without_locks_is_reported() {
         ])
         .arg(format!("--listen-client-urls=http://127.0.0.1:{client}"))
         .arg(format!("--listen-peer-urls=http://127.0.0.1:{peer}"));
-    let rejected = bound::output(&mut command);
+    let rejected = timeouts::output(&mut command);
     let logged = ctl::text(&rejected.stderr);
     assert_eq!(rejected.status.code(), Some(1), "{logged}");
     let why = "the file system lacks a required feature, such as file locks";
@@ -185,7 +185,7 @@ fn every_etcd_flag_is_accepted() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD") else {
         return skipped("LITTLE_RAFT_ETCD is not set");
     };
-    let help = bound::output(Command::new(etcd).arg("--help"));
+    let help = timeouts::output(Command::new(etcd).arg("--help"));
     let help = ctl::text(&[help.stdout, help.stderr].concat());
     let flags = help.lines().filter_map(|line| line.strip_prefix("  --"));
     let flags: BTreeSet<&str> = flags.filter_map(|flag| flag.split(' ').next()).collect();

@@ -7,8 +7,8 @@ use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::bound::block_on;
 use crate::common::Server;
+use crate::common::timeouts::block_on;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 

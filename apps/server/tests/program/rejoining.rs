@@ -15,8 +15,8 @@ use littleraft_api::health::health_check_response::ServingStatus;
 use littleraft_api::health::health_client::HealthClient;
 
 use crate::accounts::Accounts;
-use crate::bound::block_on;
 use crate::cluster::leader;
+use crate::common::timeouts::block_on;
 use crate::common::{
     Server, TIMEOUT, TestDir, disable_elections, free_port, free_url, http, try_http,
     when_available,

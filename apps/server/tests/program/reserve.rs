@@ -13,10 +13,10 @@ use littleraft_api::etcdserverpb::{
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::bound::block_on;
+use crate::common::timeouts::block_on;
+use crate::common::tmpfs::Disk;
 use crate::common::{Server, TIMEOUT};
 use crate::ctl::until;
-use crate::fixtures::Disk;
 
 /// The size of the disk. A smaller disk would get a smaller reserve.
 const DISK: &str = "size=512m";

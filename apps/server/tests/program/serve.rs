@@ -14,7 +14,7 @@ use littleraft_api::etcdserverpb::{
 use prost::Message;
 use tonic::Code;
 
-use crate::bound::{block_on, output};
+use crate::common::timeouts::{block_on, output};
 use crate::common::{Server, TestDir, free_port, free_url, http};
 use crate::ctl::until;
 

@@ -9,10 +9,10 @@ use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, RangeResponse, Watc
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
-use crate::bound::block_on;
+use crate::common::timeouts::block_on;
+use crate::common::watches::Watches;
 use crate::common::{Server, http, when_available};
 use crate::ctl::{self, members, soon};
-use crate::watches::Watches;
 
 const KILLS: usize = 3;
 const LARGE: usize = 40;

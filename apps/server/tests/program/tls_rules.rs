@@ -11,7 +11,7 @@ use littleraft_test_support::{Authority, Issued, skipped};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-use crate::bound::BOUND;
+use crate::common::timeouts::BOUND;
 use crate::common::{Server, TestDir};
 use crate::ctl::{ctl, soon, until};
 

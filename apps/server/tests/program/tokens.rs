@@ -10,7 +10,7 @@ use serde_json::json;
 use tonic::{Code, Request};
 
 use crate::accounts::{Accounts, ROOT};
-use crate::bound::block_on;
+use crate::common::timeouts::block_on;
 use crate::common::{Server, TestDir};
 use crate::ctl::{ctl, soon, until};
 use crate::transcript::CHEAP_PASSWORDS;

@@ -6,8 +6,8 @@ use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, SnapshotRequest};
 use tokio::task::JoinSet;
 
-use crate::bound::block_on;
 use crate::common::Server;
+use crate::common::timeouts::block_on;
 
 const MEGABYTES: usize = 8;
 /// The number of concurrent backups, which exceeds the number of server threads for reads.

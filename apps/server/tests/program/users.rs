@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 use littleraft_api::authpb::permission::Type;
 
 use crate::accounts::Accounts;
-use crate::bound::{BOUND, ended};
 use crate::common::Server;
+use crate::common::timeouts::{BOUND, ended};
 use crate::ctl::{LONG_TIMEOUTS, soon, text};
 use crate::terminal::terminal;
 use crate::transcript::CHEAP_PASSWORDS;

@@ -21,10 +21,10 @@ use littleraft_api::mvccpb::Event;
 use littleraft_launcher::client::Outcome;
 use littleraft_test_support::skipped;
 
-use crate::bound::block_on;
+use crate::common::timeouts::block_on;
+use crate::common::watches::{Watches, channel_of_requests, revision, watch};
 use crate::common::{Server, http};
 use crate::ctl::{soon, until};
-use crate::watches::{Watches, channel_of_requests, revision, watch};
 
 /// A client action and the number of responses that it causes on the stream.
 type Step = (Action, usize);

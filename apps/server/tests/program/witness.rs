@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use littleraft_api::etcdserverpb::PutRequest;
 use serde_json::Value;
 
-use crate::bound::{block_on, output};
+use crate::common::timeouts::{block_on, output};
 use crate::common::{SHORT_ELECTION, Server, TIMEOUT, TWO_AND_A_WITNESS, free_url};
 use crate::ctl::{ctl_at, rejected, soon, text};
 

@@ -12,8 +12,8 @@ use littleraft_launcher::client::Client;
 use tokio::time::timeout;
 
 use super::failover::FailoverClient;
+use crate::common::watches::{Watches, watch};
 use crate::rules::watches::Event;
-use crate::watches::{Watches, watch};
 
 /// The time after which a watcher disconnects from an unresponsive server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);

@@ -12,7 +12,7 @@ use littleraft_api::mvccpb::Event;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
-use crate::watches::{Watches, watch};
+use crate::common::watches::{Watches, watch};
 
 /// The timeout for receiving an event.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);

@@ -15,8 +15,8 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use crate::bound;
 use crate::common::Server;
+use crate::common::timeouts;
 use crate::random::Random;
 use generate::Generator;
 use littleraft_test_support::skipped;
@@ -47,7 +47,7 @@ struct Difference {
 fn run_scenario(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Option<Difference> {
     let etcd = Server::etcd(etcd);
     let ours = Server::ours();
-    bound::block_on(async {
+    timeouts::block_on(async {
         let (mut etcd, mut ours) = tokio::join!(Side::new(&etcd), Side::new(&ours));
         let mut scenario = Vec::new();
         let mut newest = 0;

@@ -8,8 +8,8 @@ use littleraft_api::etcdserverpb::PutRequest;
 use rustix::process::{WaitOptions, waitpid};
 use tonic::{Request, Status};
 
-use crate::bound::block_on;
 use crate::cluster::leader;
+use crate::common::timeouts::block_on;
 use crate::common::{Server, free_port};
 use collector::{Collector, attribute};
 

@@ -1,7 +1,5 @@
 //! Helpers that simulate malicious clients and create the user accounts for those clients.
 
-#![allow(dead_code)] // not every test binary uses every helper
-
 use std::convert::Infallible;
 
 use axum::body::Body as Streamed;

@@ -1,7 +1,5 @@
 //! A test client for watch streams.
 
-#![allow(dead_code)] // not every test binary uses every helper
-
 use littleraft_api::etcdserverpb::watch_client::WatchClient;
 use littleraft_api::etcdserverpb::watch_request::RequestUnion;
 use littleraft_api::etcdserverpb::{

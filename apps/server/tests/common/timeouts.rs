@@ -1,7 +1,5 @@
 //! Timeouts for tests, so that a hung test fails with a useful message.
 
-#![allow(dead_code)] // not every test binary uses every helper
-
 use std::io::Read;
 use std::process::{Child, Command, Output, Stdio};
 use std::thread::JoinHandle;

@@ -1,7 +1,5 @@
 //! Runs a scenario against a real etcd and our server, and checks that all responses are equal.
 
-#![allow(dead_code)] // not every test binary uses every helper
-
 use std::fmt::Debug;
 use std::path::Path;
 
@@ -9,8 +7,8 @@ use littleraft_test_support::skipped;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-use crate::bound::block_on;
 use crate::common::Server;
+use crate::common::timeouts::block_on;
 
 /// Flags for tests that authenticate often.
 pub const CHEAP_PASSWORDS: [&str; 1] = ["--bcrypt-cost=4"];

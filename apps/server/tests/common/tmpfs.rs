@@ -1,0 +1,80 @@
+//! A small disk that a test can fill.
+
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use littleraft_test_support::skipped;
+
+use crate::common::TestDir;
+
+/// A small tmpfs. Mounting it requires privileges.
+pub struct Disk {
+    pub path: PathBuf,
+    _folder: Option<TestDir>,
+}
+
+impl Disk {
+    pub fn mount(options: &str) -> Option<Self> {
+        let folder = TestDir::new();
+        let path = folder.0.join("disk");
+        let mut disk = Self::at(&path, options)?;
+        disk._folder = Some(folder);
+        Some(disk)
+    }
+
+    pub fn at(path: &Path, options: &str) -> Option<Self> {
+        fs::create_dir(path).expect("directory should be created");
+        let mounted = Command::new("mount")
+            .args(["-t", "tmpfs", "-o", options, "tmpfs"])
+            .arg(path)
+            .output();
+        if !mounted.is_ok_and(|output| output.status.success()) {
+            skipped("mounting file systems is not permitted");
+            return None;
+        }
+        Some(Self {
+            path: path.into(),
+            _folder: None,
+        })
+    }
+
+    /// Fills the disk completely.
+    pub fn fill(&self) {
+        let mut ballast = fs::File::options()
+            .create(true)
+            .append(true)
+            .open(self.ballast())
+            .expect("file should be created");
+        for bytes in [64 << 10, 4 << 10, 1] {
+            while ballast.write_all(&vec![1; bytes]).is_ok() {}
+        }
+    }
+
+    /// Frees the space used by `fill`.
+    pub fn empty(&self) {
+        fs::remove_file(self.ballast()).expect("ballast file should exist");
+    }
+
+    fn ballast(&self) -> PathBuf {
+        self.path.join("ballast")
+    }
+
+    pub fn remount(&self, options: &str) {
+        let done = Command::new("mount")
+            .args(["-o", &format!("remount,{options}")])
+            .arg(&self.path)
+            .status();
+        assert!(
+            done.is_ok_and(|status| status.success()),
+            "remount {options}"
+        );
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        drop(Command::new("umount").arg("-l").arg(&self.path).status());
+    }
+}
