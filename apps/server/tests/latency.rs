@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
-use littleraft_test_support::skipped;
+use littleraft_test_support::{free_address, skipped};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -96,7 +96,7 @@ async fn longest_waits(server: Server) -> [Duration; 2] {
 #[test]
 fn hanging_collector_does_not_delay_shutdown() {
     block_on(async {
-        let address = littleraft_launcher::free_address();
+        let address = free_address();
         let silent = tokio::net::TcpListener::bind(address).await;
         let silent = silent.expect("port should be free");
         let mut server = Server::ours_with(&[

@@ -2,17 +2,17 @@
 #![allow(dead_code, reason = "each benchmark uses a subset")]
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 use littleraft_benches::{Bound, Options, Report, Spread};
-use littleraft_launcher::{Addresses, Product};
+use littleraft_launcher::{Addresses, Product, poll};
 use tonic::transport::Channel;
 
-/// The startup timeout, which is long enough for a server to read 20 GB.
-const TIMEOUT: Duration = Duration::from_secs(1200);
+/// The interval at which a benchmark checks whether a server is ready.
+pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns our server, followed by the servers to compare it with: an earlier build (`--before`)
 /// and etcd (`--etcd`).
@@ -65,19 +65,10 @@ pub fn parent_dir(options: &Options) -> PathBuf {
 pub async fn connect(member: Addresses) -> Channel {
     let endpoint = Channel::from_shared(format!("http://{}", member.client));
     let endpoint = endpoint.expect("URL should be valid");
-    until("a connection", async || endpoint.connect().await.ok()).await
-}
-
-/// Calls `attempt` until it returns a value.
-pub async fn until<T>(what: &str, attempt: impl AsyncFn() -> Option<T>) -> T {
-    let start = Instant::now();
-    loop {
-        if let Some(value) = attempt().await {
-            return value;
-        }
-        assert!(start.elapsed() < TIMEOUT, "timed out waiting for {what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    poll("a connection", POLL_INTERVAL, async || {
+        endpoint.connect().await.ok()
+    })
+    .await
 }
 
 /// Returns the key with this number. Keys sort in the order of their numbers.

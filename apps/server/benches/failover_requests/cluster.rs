@@ -5,13 +5,12 @@ use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::StatusResponse;
 use littleraft_launcher::client::Client;
-use littleraft_launcher::{Addresses, Product, Server};
+use littleraft_launcher::{Addresses, Cluster, Product, poll};
 
 use crate::relay::Relays;
 
 /// The timeout for each step, which is generous enough for a busy host.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
-const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A way in which the leader is lost.
@@ -37,14 +36,13 @@ impl Fault {
 }
 
 /// A cluster in which every leader is subjected to the same fault.
-pub struct TestCluster {
+pub struct FaultyCluster {
     fault: Fault,
-    servers: [Server; 3],
-    clients: [Client; 3],
+    cluster: Cluster,
     relays: Relays,
 }
 
-impl TestCluster {
+impl FaultyCluster {
     /// Starts the cluster. Relays are used only if the fault requires them, because a relay would
     /// keep accepting connections after its member has been killed, which would distort the
     /// results.
@@ -57,51 +55,39 @@ impl TestCluster {
                 Addresses::free()
             }
         });
-        let servers = group.map(|own| Server::start(product, own, &group, parent));
+        let cluster = Cluster::start(product, &group, parent);
         let mut relays = Relays::default();
         if has_relays {
-            let pids = servers.each_ref().map(Server::pid);
+            let pids = [0, 1, 2].map(|member| cluster.servers[member].pid());
             for (addresses, pid) in group.into_iter().zip(pids) {
                 relays.add(addresses, pid, pids).await;
             }
         }
         Self {
             fault,
-            servers,
-            clients: group.map(|addresses| Client::new(&addresses.client.to_string())),
+            cluster,
             relays,
         }
     }
 
     /// Returns the clients of the two other members.
     pub fn clients_without(&self, member: usize) -> [Client; 2] {
-        [1, 2].map(|step| self.clients[(member + step) % 3].clone())
+        [1, 2].map(|step| self.cluster.clients[(member + step) % 3].clone())
     }
 
     /// Waits until all members follow one leader and have applied its log. Returns the leader.
-    pub async fn whole(&self) -> usize {
-        until("a healthy cluster", async || {
-            let mut all = Vec::new();
-            for client in &self.clients {
-                all.push(client.status(STATUS_TIMEOUT).await.ok()?);
-            }
-            let leader = all.iter().position(|status| id(status) == status.leader)?;
-            let goal = (all[leader].leader, all[leader].raft_index);
-            let follows =
-                |status: &StatusResponse| (status.leader, status.raft_applied_index) == goal;
-            all.iter().all(follows).then_some(leader)
-        })
-        .await
+    pub async fn healthy_leader(&self) -> usize {
+        self.cluster.leader().await
     }
 
     /// Injects the fault, and returns the time until a surviving member reports a new leader.
     pub async fn depose(&self, leader: usize) -> Duration {
         let remaining = self.clients_without(leader);
-        let old = status(&self.clients[leader]).await;
+        let old = status(&self.cluster.clients[leader]).await;
         assert_eq!(old.leader, id(&old), "the leader changed without a fault");
         let successor = id(&status(&remaining[0]).await);
         let started_at = Instant::now();
-        let election = until("a new leader", async || {
+        let election = poll("a new leader", POLL_INTERVAL, async || {
             for client in &remaining {
                 if names_successor(&status(client).await, id(&old)) {
                     return Some(started_at.elapsed());
@@ -114,11 +100,13 @@ impl TestCluster {
 
     async fn begin_fault(&self, leader: usize, successor: u64) {
         match self.fault {
-            Fault::Killed => self.servers[leader].kill(),
-            Fault::Paused => self.servers[leader].pause(),
-            Fault::CutOff => self.relays.cut_off(Some(self.servers[leader].pid())),
+            Fault::Killed => self.cluster.servers[leader].kill(),
+            Fault::Paused => self.cluster.servers[leader].pause(),
+            Fault::CutOff => self
+                .relays
+                .cut_off(Some(self.cluster.servers[leader].pid())),
             Fault::HandingOver => {
-                let moved = self.clients[leader].move_leader(successor).await;
+                let moved = self.cluster.clients[leader].move_leader(successor).await;
                 moved.expect("leadership transfer should succeed");
             }
         }
@@ -127,10 +115,10 @@ impl TestCluster {
     /// Repairs the former leader.
     pub async fn repair(&mut self, member: usize) {
         match self.fault {
-            Fault::Killed => self.servers[member].restart(),
-            Fault::Paused => self.servers[member].resume(),
+            Fault::Killed => self.cluster.servers[member].restart(),
+            Fault::Paused => self.cluster.servers[member].resume(),
             Fault::CutOff => {
-                let alone = status(&self.clients[member]).await;
+                let alone = status(&self.cluster.clients[member]).await;
                 assert!(
                     !names_successor(&alone, id(&alone)),
                     "traffic leaked through the partition"
@@ -156,18 +144,4 @@ fn id(status: &StatusResponse) -> u64 {
 
 fn names_successor(status: &StatusResponse, old_leader: u64) -> bool {
     status.leader != 0 && status.leader != old_leader
-}
-
-async fn until<T>(what: &str, send_request: impl AsyncFn() -> Option<T>) -> T {
-    let started_at = Instant::now();
-    loop {
-        if let Some(answer) = send_request().await {
-            return answer;
-        }
-        assert!(
-            started_at.elapsed() < TIMEOUT,
-            "timed out waiting for {what}"
-        );
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
 }

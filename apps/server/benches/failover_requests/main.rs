@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use cluster::{Fault, TestCluster};
+use cluster::{Fault, FaultyCluster};
 use littleraft_benches::{Options, Spread};
 use littleraft_launcher::Product;
 use round::{Load, Round};
@@ -61,7 +61,7 @@ async fn measure(product: &Product, fault: Fault, options: &Options) -> Vec<Roun
         clients: options.or("--clients", 64),
         pause: Duration::from_millis(options.or("--pause-ms", 10)),
     };
-    let mut three = TestCluster::start(product, fault, &dir).await;
+    let mut three = FaultyCluster::start(product, fault, &dir).await;
     let mut rounds = Vec::new();
     for number in 0..options.or("--rounds", 20) {
         let round = round::run(&mut three, load, &format!("{number}/")).await;

@@ -8,7 +8,7 @@ use littleraft_launcher::client::{Client, Outcome};
 use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 
-use crate::cluster::{TIMEOUT, TestCluster};
+use crate::cluster::{FaultyCluster, TIMEOUT};
 
 /// How long the clients write before the fault is injected. The warm-up ensures that their requests
 /// are no longer synchronized with each other.
@@ -55,8 +55,8 @@ struct Progress {
 
 /// Runs a round on keys that start with `prefix`. The cluster is healthy before and after the
 /// round.
-pub async fn run(three: &mut TestCluster, load: Load, prefix: &str) -> Round {
-    let leader = three.whole().await;
+pub async fn run(three: &mut FaultyCluster, load: Load, prefix: &str) -> Round {
+    let leader = three.healthy_leader().await;
     let remaining = three.clients_without(leader);
     let progress = Arc::new(Progress {
         started: Barrier::new(load.clients + 1),
@@ -76,7 +76,7 @@ pub async fn run(three: &mut TestCluster, load: Load, prefix: &str) -> Round {
     let clients = tokio::time::timeout(TIMEOUT, writing.join_all()).await;
     let clients = clients.expect("new leader should accept writes");
     three.repair(leader).await;
-    three.whole().await;
+    three.healthy_leader().await;
 
     let mut round = Round {
         election,

@@ -13,13 +13,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use common::{connect, until};
+use common::{POLL_INTERVAL, connect};
 use littleraft_api::etcdserverpb::cluster_client::ClusterClient;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use littleraft_api::etcdserverpb::{MemberAddRequest, RangeRequest, SnapshotRequest};
 use littleraft_benches::{Bound, Options, Report};
-use littleraft_launcher::{Addresses, Product, Server};
+use littleraft_launcher::{Addresses, Product, Server, poll};
 
 const VALUE_BYTES: usize = 15_000;
 const QUOTA: &str = "--quota-backend-bytes=68719476736";
@@ -142,7 +142,7 @@ async fn wait_for_keys(member: Addresses, keys: usize) {
         serializable: true,
         ..RangeRequest::default()
     };
-    until("the keys", async || {
+    poll("the keys", POLL_INTERVAL, async || {
         let mut client = KvClient::new(connect(member).await);
         let response = client.range(count.clone()).await.ok()?;
         (response.get_ref().count >= keys as i64).then_some(())

@@ -5,7 +5,6 @@
 //! [--rounds 5] [--seconds 5] [--clients 256] [--connections 16] [--bytes 256] [--all-members]
 //! [--dir path] [--json]`
 
-mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 mod workload;
@@ -13,8 +12,8 @@ mod workload;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use cluster::Cluster;
 use littleraft_benches::{Bound, Options, Report};
+use littleraft_launcher::{Addresses, Cluster};
 use workload::{Load, Round, Workload};
 
 #[tokio::main]
@@ -33,7 +32,8 @@ async fn main() -> ExitCode {
         let mut clusters = Vec::new();
         let mut results = Vec::new();
         for product in common::products(&options) {
-            let cluster = Cluster::start(&product, &common::parent_dir(&options));
+            let members = [(); 3].map(|()| Addresses::free());
+            let cluster = Cluster::start(&product, &members, &common::parent_dir(&options));
             load.populate(&cluster).await;
             clusters.push(cluster);
             results.push((product.name, Vec::new()));

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::RangeRequest;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
+use littleraft_launcher::Cluster;
 use tokio::task::JoinSet;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::cluster::Cluster;
 use crate::common::{self, connect, key, put};
 
 /// The number of distinct keys.
@@ -74,15 +74,16 @@ pub struct Round {
 impl Load {
     /// Writes every key once.
     pub async fn populate(self, cluster: &Cluster) {
-        common::populate(cluster.leader().await, KEYS, move |_| self.value()).await;
+        let leader = cluster.members[cluster.leader().await];
+        common::populate(leader, KEYS, move |_| self.value()).await;
     }
 
     /// Runs one round, in which each client has one request in flight at a time.
     pub async fn measure(self, workload: Workload, cluster: &Cluster) -> Round {
         let members = if self.all_members {
-            cluster.members.to_vec()
+            cluster.members.clone()
         } else {
-            vec![cluster.leader().await]
+            vec![cluster.members[cluster.leader().await]]
         };
         let mut connections = Vec::new();
         for member in members.into_iter().cycle().take(self.connections) {

@@ -40,14 +40,7 @@ impl Side {
 
     /// Returns the resident memory of the process.
     pub fn memory_mib(&self) -> f64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.server.pid()));
-        let status = status.expect("/proc/PID/status should be readable");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let kib = line.and_then(|line| line.trim().strip_suffix(" kB"));
-        kib.expect("status should contain VmRSS")
-            .parse::<f64>()
-            .expect("VmRSS should be a number")
-            / 1024.0
+        self.server.process().memory() as f64 / f64::from(1 << 20)
     }
 }
 

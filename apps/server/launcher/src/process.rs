@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -56,6 +57,29 @@ impl Process {
     /// Returns the ID of the running process.
     pub fn pid(&self) -> Pid {
         Pid::from_child(self.child.as_ref().expect("process should be running"))
+    }
+
+    /// Returns the resident memory of the running process in bytes. Requires Linux.
+    pub fn memory(&self) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid()));
+        let status = status.expect("process should be running");
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        let kib = line.and_then(|line| line.trim().strip_suffix(" kB")?.parse::<u64>().ok());
+        kib.expect("status should contain VmRSS") << 10
+    }
+
+    /// Returns the CPU time that the running process has used. Requires Linux.
+    pub fn cpu_time(&self) -> Duration {
+        const TICK: Duration = Duration::from_millis(10);
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.pid()));
+        let stat = stat.expect("process should be running");
+        // Skip the process name, which is in parentheses and may contain spaces.
+        let (_, fields) = stat
+            .rsplit_once(')')
+            .expect("stat should contain the process name");
+        let ticks = fields.split_whitespace().skip(11).take(2);
+        let ticks = ticks.map(|field| field.parse::<u32>().expect("CPU time should be a number"));
+        TICK * ticks.sum::<u32>()
     }
 
     /// Pauses the process with SIGSTOP. Its sockets stay open.

@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use littleraft_test_support::free_address;
 use rustix::process::Signal;
 
-use crate::{Process, TestDir, free_address};
+use crate::{Process, TestDir};
 
 /// The flags that every member needs.
 #[allow(missing_docs, reason = "the fields are named after etcd's flags")]
@@ -138,6 +139,11 @@ impl Server {
     /// Returns the path of the data directory.
     pub fn data_dir(&self) -> PathBuf {
         self.dir.0.join("data")
+    }
+
+    /// Returns the process.
+    pub fn process(&self) -> &Process {
+        &self.process
     }
 
     /// Returns the ID of the process.

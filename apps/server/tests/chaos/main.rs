@@ -7,7 +7,6 @@ mod clients;
 mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
-mod disk;
 mod faults;
 mod journal;
 mod link;

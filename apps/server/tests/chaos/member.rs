@@ -9,13 +9,16 @@ use std::time::{Duration, Instant};
 use littleraft_launcher::{MemberFlags, Process};
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
-use crate::disk::Disk;
+use crate::common::PROGRAM;
+use crate::common::tmpfs::Disk;
 
 /// The timeout for a graceful shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// A flag that makes servers take snapshots frequently, so that a restarted server has to catch up
 /// from a snapshot.
 const SNAPSHOT_COUNT: &str = "--snapshot-count=300";
+/// The disk is large enough for two full log segments and a store of a few hundred megabytes.
+const MOUNT_OPTIONS: &str = "size=512m";
 
 /// The name and the ports of a server.
 #[derive(Clone, Debug)]
@@ -81,7 +84,7 @@ impl Member {
         let mut args = flags.after(&[
             "-c",
             "trap '' XFSZ; exec \"$0\" \"$@\"",
-            env!("CARGO_BIN_EXE_little-raft"),
+            PROGRAM,
             "serve",
             &format!("--name={}", address.name),
             &format!("--initial-cluster-state={state}"),
@@ -108,7 +111,7 @@ impl Member {
 
     /// Mounts a small disk on the data directory, if permitted.
     pub fn mount(&mut self) {
-        self.disk = Disk::at(&self.folder.join("data"));
+        self.disk = Disk::at(&self.folder.join("data"), MOUNT_OPTIONS);
     }
 
     pub fn start(&mut self) {

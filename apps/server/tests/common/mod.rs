@@ -315,19 +315,6 @@ impl Server {
         self.process.start();
     }
 
-    /// Returns the server's resident memory in bytes.
-    #[cfg(target_os = "linux")]
-    pub fn memory(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid()));
-        let status = status.expect("process should be running");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let kib = line.and_then(|line| line.trim().strip_suffix(" kB"));
-        kib.expect("status should contain VmRSS")
-            .parse::<u64>()
-            .expect("value should be a number")
-            << 10
-    }
-
     /// Connects to the server as soon as it accepts connections.
     pub async fn channel(&self) -> Channel {
         let endpoint = Channel::from_shared(self.client_url.clone()).expect("URL should be valid");

@@ -25,7 +25,7 @@ impl Disk {
     }
 
     pub fn at(path: &Path, options: &str) -> Option<Self> {
-        fs::create_dir(path).expect("directory should be created");
+        fs::create_dir_all(path).expect("directory should be created");
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", options, "tmpfs"])
             .arg(path)
@@ -52,9 +52,9 @@ impl Disk {
         }
     }
 
-    /// Frees the space used by `fill`.
+    /// Frees the space used by `fill`, if any.
     pub fn empty(&self) {
-        fs::remove_file(self.ballast()).expect("ballast file should exist");
+        drop(fs::remove_file(self.ballast()));
     }
 
     fn ballast(&self) -> PathBuf {

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::accounts::{Accounts, ROOT};
 use crate::backup::{identity, logged, remove_data};
-use crate::common::{Server, TestDir, free_port, http};
+use crate::common::{PROGRAM, Server, TestDir, free_port, http};
 use crate::ctl::{after, revision, soon, until};
 use crate::page::frames;
 
@@ -423,7 +423,7 @@ fn interrupt_removes_the_temporary_directory() {
         &["snapshot", "restore", "s3://bucket", "--dry-run"],
     ] {
         let folder = TestDir::new();
-        let mut command = Command::new(env!("CARGO_BIN_EXE_little-raft"));
+        let mut command = Command::new(PROGRAM);
         command.args(args).current_dir(&folder.0).env_clear();
         command
             .env("TMPDIR", &folder.0)
@@ -452,7 +452,7 @@ fn hangup_removes_the_temporary_directory_unless_it_is_ignored() {
     ] {
         let folder = TestDir::new();
         let mut child = Command::new("/usr/bin/env")
-            .args([disposition, env!("CARGO_BIN_EXE_little-raft")])
+            .args([disposition, PROGRAM])
             .args(["archive", "get", "key", "--archive-url=s3://bucket"])
             .env_clear()
             .env("TMPDIR", &folder.0)

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::common::timeouts::{BOUND, ended};
-use crate::common::{Server, TestDir, free_url};
+use crate::common::{PROGRAM, Server, TestDir, free_url};
 use crate::ctl::{after, ctl, members, revision, soon, text, until};
 use crate::terminal::terminal;
 
@@ -52,7 +52,7 @@ fn cluster(restored: &str) -> String {
 /// Returns what a command writes to standard error when that is a terminal.
 fn shown_in_terminal(args: &[&str]) -> String {
     let (mut user, program) = terminal();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_little-raft"));
+    let mut command = Command::new(PROGRAM);
     // Progress bars are hidden unless `TERM` is set.
     command.args(args).env("TERM", "xterm");
     let command = command.stdout(Stdio::null()).stderr(program);

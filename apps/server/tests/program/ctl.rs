@@ -3,8 +3,8 @@
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-use crate::common::TIMEOUT;
 use crate::common::timeouts::output;
+use crate::common::{PROGRAM, TIMEOUT};
 
 /// Client timeouts that exceed the server's, so that a busy host does not reach them.
 pub const LONG_TIMEOUTS: [&str; 2] = ["--dial-timeout=30s", "--command-timeout=30s"];
@@ -17,7 +17,7 @@ const ALREADY_DONE: [&str; 3] = [
 
 /// Runs the binary. A client command gets long timeouts, unless `args` contains a timeout.
 pub fn ctl(args: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_little-raft"));
+    let mut command = Command::new(PROGRAM);
     let has = |flag: &str| args.iter().any(|arg| arg.starts_with(flag));
     if has("--endpoints") && !has("--command-timeout") {
         command.args(LONG_TIMEOUTS);

@@ -9,9 +9,7 @@ use clap::Args;
 use littleraft_server::config::{EtcdFlags, ServeArgs};
 
 use crate::common::timeouts::{self, block_on};
-use crate::common::{Server, http};
-
-const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
+use crate::common::{PROGRAM, Server, http};
 
 /// Returns the table rows in the section `title`, as a map from name to description.
 fn rows(title: &str) -> BTreeMap<String, String> {

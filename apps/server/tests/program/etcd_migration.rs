@@ -20,7 +20,7 @@ use serde_json::Value;
 use crate::accounts::{Accounts, ROOT};
 use crate::common::timeouts::{self, block_on};
 use crate::common::watches::Watches;
-use crate::common::{Server, TestDir};
+use crate::common::{PROGRAM, Server, TestDir};
 use crate::ctl::{self, after, ctl, soon, text};
 
 /// The revision at which the scenario compacts.
@@ -42,7 +42,7 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
 
     // Users, passwords and permissions are preserved.
     let mut ours = Server::ours_with(&named);
-    let littleraft = PathBuf::from(env!("CARGO_BIN_EXE_little-raft"));
+    let littleraft = PathBuf::from(PROGRAM);
     let restored = restore(&littleraft, &[&from_etcd], &mut ours);
     assert!(
         restored.contains("only if etcd has accepted no writes since"),

@@ -4,8 +4,8 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
-use crate::common::Server;
 use crate::common::timeouts::{BOUND, ended};
+use crate::common::{PROGRAM, Server};
 use crate::ctl::{after, soon, text};
 
 /// A command running in the background, which is killed on drop.
@@ -16,7 +16,7 @@ struct Running {
 
 impl Running {
     fn start(endpoints: &str, args: &[&str]) -> Self {
-        let mut process = Command::new(env!("CARGO_BIN_EXE_little-raft"))
+        let mut process = Command::new(PROGRAM)
             .args(["--endpoints", endpoints])
             .args(args)
             .stdout(Stdio::piped())

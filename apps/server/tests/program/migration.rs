@@ -15,7 +15,7 @@ use littleraft_server::config::ServeArgs;
 use littleraft_test_support::skipped;
 
 use crate::common::timeouts::{self, BOUND, block_on};
-use crate::common::{Server, TestDir, free_port};
+use crate::common::{PROGRAM, Server, TestDir, free_port};
 use crate::ctl::{self, soon};
 
 #[test]
@@ -125,7 +125,7 @@ fn keys_can_be_arbitrary_bytes() {
     soon(&server.client_url, &["put", "key", "x"]);
     let run = |args: &[&[u8]]| {
         let args = args.iter().map(|arg| OsStr::from_bytes(arg));
-        let mut command = Command::new(env!("CARGO_BIN_EXE_little-raft"));
+        let mut command = Command::new(PROGRAM);
         let output = timeouts::output(command.args(["--endpoints", &server.client_url]).args(args));
         assert!(output.status.success(), "{output:?}");
         output.stdout
@@ -149,12 +149,7 @@ fn file_system_without_locks_is_reported() {
     command
         .args(["-f", "-qq", "-o", "/dev/null", "-e", "trace=flock"])
         .args(["-e", "inject=flock:error=ENOLCK"])
-        .args([
-            env!("CARGO_BIN_EXE_little-raft"),
-            "serve",
-            "--data-dir",
-            &data,
-        ])
+        .args([PROGRAM, "serve", "--data-dir", &data])
         .arg(format!("--listen-client-urls=http://127.0.0.1:{client}"))
         .arg(format!("--listen-peer-urls=http://127.0.0.1:{peer}"));
     let rejected = timeouts::output(&mut command);

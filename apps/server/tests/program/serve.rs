@@ -15,10 +15,9 @@ use prost::Message;
 use tonic::Code;
 
 use crate::common::timeouts::{block_on, output};
-use crate::common::{Server, TestDir, free_port, free_url, http};
+use crate::common::{PROGRAM, Server, TestDir, free_port, free_url, http};
 use crate::ctl::until;
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn run(args: &[&str]) -> Output {

@@ -6,15 +6,15 @@ use std::process::{Command, Stdio};
 use littleraft_api::authpb::permission::Type;
 
 use crate::accounts::Accounts;
-use crate::common::Server;
 use crate::common::timeouts::{BOUND, ended};
+use crate::common::{PROGRAM, Server};
 use crate::ctl::{LONG_TIMEOUTS, soon, text};
 use crate::terminal::terminal;
 use crate::transcript::CHEAP_PASSWORDS;
 
 /// Runs a command as `user`, and returns its output or error.
 fn run(server: &Server, user: &str, command: &str, input: &str) -> String {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_little-raft"))
+    let mut child = Command::new(PROGRAM)
         .args(["--endpoints", &server.client_url])
         .args(LONG_TIMEOUTS)
         .args(command.split(' '))
@@ -66,7 +66,7 @@ fn commands_authenticate_as_the_given_user() {
 #[test]
 fn password_prompt_disables_echo() {
     let (mut keyboard, terminal) = terminal();
-    let mut child = Command::new(env!("CARGO_BIN_EXE_little-raft"))
+    let mut child = Command::new(PROGRAM)
         .args(["--endpoints=127.0.0.1:1", "--user=ann", "get", "a"])
         .stdin(terminal.try_clone().expect("terminal should be cloned"))
         .stderr(Stdio::piped())

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use littleraft_test_support::skipped;
 
-use crate::common::{Server, TestDir};
+use crate::common::{PROGRAM, Server, TestDir};
 use crate::ctl::{soon, until};
 
 /// A command whose output goes to a file. It is killed on drop.
@@ -79,7 +79,7 @@ fn output_matches_etcdctl() {
             Watching::start(program, &args, stdin, printed)
         };
         let theirs = start(&etcdctl, "theirs");
-        let ours = start(Path::new(env!("CARGO_BIN_EXE_little-raft")), "ours");
+        let ours = start(Path::new(PROGRAM), "ours");
         until(&format!("identical output for {args:?}"), || {
             let theirs = theirs.text();
             let ours = ours.text();
@@ -101,7 +101,7 @@ fn watch_resumes_on_another_server() {
     soon(&all, &["get", "key"]);
     soon(&all, &["put", "key", "0"]);
     let args = ["--endpoints", &all, "watch", "key", "--rev=2"];
-    let program = Path::new(env!("CARGO_BIN_EXE_little-raft"));
+    let program = Path::new(PROGRAM);
     let watching = Watching::start(program, &args, "", folder.0.join("printed"));
     let mut expected = String::from("PUT\nkey\n0\n");
     until("the first event", || watching.text() == expected);

@@ -9,7 +9,7 @@ use littleraft_api::etcdserverpb::PutRequest;
 use serde_json::Value;
 
 use crate::common::timeouts::{block_on, output};
-use crate::common::{SHORT_ELECTION, Server, TIMEOUT, TWO_AND_A_WITNESS, free_url};
+use crate::common::{PROGRAM, SHORT_ELECTION, Server, TIMEOUT, TWO_AND_A_WITNESS, free_url};
 use crate::ctl::{ctl_at, rejected, soon, text};
 
 const WITNESS: usize = 2;
@@ -250,7 +250,7 @@ fn data_directory_cannot_switch_between_witness_and_full() {
     let dirs = [0, WITNESS].map(|n| three[n].flag("--data-dir"));
     three[0].kill();
     three[WITNESS].kill();
-    let mut recover = Command::new(env!("CARGO_BIN_EXE_little-raft"));
+    let mut recover = Command::new(PROGRAM);
     let logged = output(recover.args(["recover", "--data-dir", &dirs[1]]));
     let logged = text(&logged.stderr);
     assert!(logged.contains("is a witness and has no state"), "{logged}");

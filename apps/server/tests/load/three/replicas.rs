@@ -7,7 +7,7 @@ use std::process::ExitStatus;
 use littleraft_launcher::{Addresses, MemberFlags, Process};
 use rustix::process::{Signal, kill_process};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_little-raft");
+use crate::common::PROGRAM;
 
 /// The number of initial members. This is the smallest cluster that tolerates one failure.
 pub const COUNT: usize = 3;
