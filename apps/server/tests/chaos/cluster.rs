@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use littleraft_launcher::client::Client;
+use littleraft_test_support::eventually_async;
 use tokio::task::JoinHandle;
 use tonic::Status;
 
@@ -67,19 +68,13 @@ impl Cluster {
     }
 
     async fn learn_ids(&mut self) {
-        let started_at = Instant::now();
         for place in 0..COUNT {
             let peer = self.members[place].address.peer();
-            let id = loop {
-                if let Ok(Some(member)) = self.speaker(place).member_at(&peer).await {
-                    break member.id;
-                }
-                assert!(
-                    started_at.elapsed() < RECOVERY_TIMEOUT,
-                    "the cluster did not start"
-                );
-                tokio::time::sleep(POLL).await;
-            };
+            let id = eventually_async(async || match self.speaker(place).member_at(&peer).await {
+                Ok(Some(member)) => Ok(member.id),
+                _ => Err("the cluster did not start"),
+            })
+            .await;
             self.members[place].id = id;
         }
     }

@@ -13,12 +13,13 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_launcher::client::Client;
 use littleraft_launcher::{MemberFlags, Process};
 pub use littleraft_launcher::{TestDir, free_port, free_url};
+use littleraft_test_support::eventually_async;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -42,14 +43,10 @@ pub const TWO_AND_A_WITNESS: &[&[&str]] = &[
 pub async fn disable_elections(group: impl IntoIterator<Item = Client>) {
     let heartbeat = Duration::from_millis(50);
     let election = Duration::from_secs(10);
-    let started_at = Instant::now();
     for client in group {
         // The new timing is in effect on a server once that server has responded. Retry on errors,
         // because the request may be rejected during an election.
-        while let Err(status) = client.set_timing(heartbeat, election).await {
-            assert!(started_at.elapsed() < TIMEOUT, "{status}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        eventually_async(async || client.set_timing(heartbeat, election).await).await;
     }
 }
 
@@ -59,16 +56,13 @@ pub async fn when_available<T, F>(mut request: impl FnMut() -> F) -> Result<T, S
 where
     F: Future<Output = Result<T, Status>>,
 {
-    let started_at = Instant::now();
-    loop {
-        match request().await {
-            Err(status) if matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded) => {
-                assert!(started_at.elapsed() < TIMEOUT, "{status}");
-            }
-            result => return result,
+    eventually_async(async || match request().await {
+        Err(status) if matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded) => {
+            Err(status)
         }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        result => Ok(result),
+    })
+    .await
 }
 
 /// Sends an HTTP GET request and returns the response, including its headers.
@@ -318,16 +312,11 @@ impl Server {
     /// Connects to the server as soon as it accepts connections.
     pub async fn channel(&self) -> Channel {
         let endpoint = Channel::from_shared(self.client_url.clone()).expect("URL should be valid");
-        let start = Instant::now();
-        loop {
-            match endpoint.connect().await {
-                Ok(channel) => return channel,
-                Err(error) if start.elapsed() > TIMEOUT => {
-                    panic!("{}: {error}", self.client_url)
-                }
-                Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-            }
-        }
+        eventually_async(async || {
+            let channel = endpoint.connect().await;
+            channel.map_err(|error| format!("{}: {error}", self.client_url))
+        })
+        .await
     }
 
     /// Returns the client address as `host:port`.

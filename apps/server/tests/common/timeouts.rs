@@ -5,6 +5,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use crate::common::TIMEOUT;
+
 /// The timeout for a test, which is longer than any test takes on a busy host. The heaviest tests
 /// need 15 s of CPU time, and may get only a twentieth of a core.
 pub const BOUND: Duration = Duration::from_secs(600);
@@ -16,6 +18,19 @@ pub fn block_on<T>(scenario: impl Future<Output = T>) -> T {
     // Do not wait for the remaining tasks, because they may be hung if the test timed out.
     runtime.shutdown_background();
     told.unwrap_or_else(|_| panic!("test timed out after {BOUND:?}"))
+}
+
+/// Like `until`, but with a fixed interval instead of a backoff, to observe a state that lasts
+/// only briefly.
+pub fn poll(what: &str, interval: Duration, mut condition: impl FnMut() -> bool) {
+    let started_at = Instant::now();
+    while !condition() {
+        assert!(
+            started_at.elapsed() < TIMEOUT,
+            "timed out waiting for {what}"
+        );
+        std::thread::sleep(interval);
+    }
 }
 
 /// Runs a command to completion and returns its output.

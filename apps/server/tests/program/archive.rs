@@ -7,12 +7,13 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use littleraft_archive::time::Utc;
+use littleraft_test_support::until;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::accounts::{Accounts, ROOT};
 use crate::backup::{identity, logged, remove_data};
 use crate::common::{PROGRAM, Server, TestDir, free_port, http};
-use crate::ctl::{after, revision, soon, until};
+use crate::ctl::{after, revision, soon};
 use crate::page::frames;
 
 const BUMP: i64 = 1_000_000_000;

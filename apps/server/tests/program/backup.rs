@@ -7,9 +7,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use littleraft_test_support::until;
+
 use crate::common::timeouts::{BOUND, ended};
 use crate::common::{PROGRAM, Server, TestDir, free_url};
-use crate::ctl::{after, ctl, members, revision, soon, text, until};
+use crate::ctl::{after, ctl, members, revision, soon, text};
 use crate::terminal::terminal;
 
 const BUMP: i64 = 1_000_000_000;

@@ -1,68 +1,56 @@
 //! Tests a cluster of three processes. Acknowledged writes must survive `kill -9` of any one
 //! replica, and of all replicas at once.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
+use littleraft_test_support::{eventually_async, until};
 
 use crate::common::timeouts::block_on;
-use crate::common::{Server, TIMEOUT, free_url, http};
-use crate::ctl::until;
+use crate::common::{Server, free_url, http};
 
 async fn put(servers: &[Server], from: usize, key: &str) {
     put_value(servers, from, key, Bytes::from_static(b"value")).await;
 }
 
 async fn put_value(servers: &[Server], from: usize, key: &str, value: Bytes) {
-    let start = Instant::now();
-    loop {
-        let request = PutRequest {
-            key: Bytes::from(key.to_owned()),
-            value: value.clone(),
-            ..PutRequest::default()
-        };
-        match servers[from].kv().await.put(request).await {
-            Ok(_) => return,
-            Err(status) => assert!(start.elapsed() < TIMEOUT, "{key}: {status}"),
-        }
-    }
+    let request = PutRequest {
+        key: Bytes::from(key.to_owned()),
+        value,
+        ..PutRequest::default()
+    };
+    eventually_async(async || servers[from].kv().await.put(request.clone()).await).await;
 }
 
 async fn count(server: &Server) -> i64 {
-    let start = Instant::now();
-    loop {
-        let request = RangeRequest {
-            key: Bytes::from_static(&[0]),
-            range_end: Bytes::from_static(&[0]),
-            count_only: true,
-            ..RangeRequest::default()
-        };
-        match server.kv().await.range(request).await {
-            Ok(answer) => return answer.into_inner().count,
-            Err(status) => assert!(start.elapsed() < TIMEOUT, "{status}"),
-        }
-    }
+    let request = RangeRequest {
+        key: Bytes::from_static(&[0]),
+        range_end: Bytes::from_static(&[0]),
+        count_only: true,
+        ..RangeRequest::default()
+    };
+    let response = eventually_async(async || server.kv().await.range(request.clone()).await);
+    response.await.into_inner().count
 }
 
 /// Returns the server that reports itself as the leader.
 pub async fn leader(servers: &[Server]) -> usize {
-    let start = Instant::now();
-    loop {
+    eventually_async(async || {
         for (number, server) in servers.iter().enumerate() {
             let mut client = MaintenanceClient::new(server.channel().await);
             if let Ok(answer) = client.status(StatusRequest {}).await {
                 let answer = answer.into_inner();
                 let own = answer.header.as_ref().map(|header| header.member_id);
                 if own == Some(answer.leader) {
-                    return number;
+                    return Ok(number);
                 }
             }
         }
-        assert!(start.elapsed() < TIMEOUT, "no leader was elected");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        Err("no leader was elected")
+    })
+    .await
 }
 
 #[test]

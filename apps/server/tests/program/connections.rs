@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
+use littleraft_test_support::{eventually_async, until};
 #[cfg(target_os = "linux")]
 use rustix::process::{Resource, Rlimit, getrlimit, prlimit, setrlimit};
 use tonic::transport::Channel;
@@ -74,7 +75,7 @@ fn incomplete_requests_block_neither_replica_nor_clients() {
     let ended = server.exit_status();
     assert_eq!(ended, None, "the server should still be running");
     let warning = "new clients must wait";
-    crate::ctl::until(warning, || server.logged().contains(warning));
+    until(warning, || server.logged().contains(warning));
 }
 
 /// The server inherits this test's open file limit.
@@ -144,16 +145,14 @@ fn open_file_exhaustion_is_reported_and_recoverable() {
             "{rejected}"
         );
         may_open(before.current);
-        while kv
-            .put(PutRequest {
+        eventually_async(async || {
+            kv.put(PutRequest {
                 key: "key".into(),
                 ..PutRequest::default()
             })
             .await
-            .is_err()
-        {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        })
+        .await;
     });
 }
 

@@ -1,10 +1,11 @@
 //! Helpers for running the client commands.
 
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
 
+use littleraft_test_support::until;
+
+use crate::common::PROGRAM;
 use crate::common::timeouts::output;
-use crate::common::{PROGRAM, TIMEOUT};
 
 /// Client timeouts that exceed the server's, so that a busy host does not reach them.
 pub const LONG_TIMEOUTS: [&str; 2] = ["--dial-timeout=30s", "--command-timeout=30s"];
@@ -32,19 +33,6 @@ pub fn ctl_at(endpoints: &str, args: &[&str]) -> Output {
 
 pub fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
-}
-
-pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let started_at = Instant::now();
-    while !holds() {
-        assert!(
-            started_at.elapsed() < TIMEOUT,
-            "timed out waiting for {what}"
-        );
-        // Back off, because many conditions start a process.
-        let backoff = started_at.elapsed() / 2;
-        std::thread::sleep(backoff.clamp(Duration::from_millis(20), Duration::from_millis(400)));
-    }
 }
 
 /// Repeats a command until it succeeds and returns its output. The output is empty if the command

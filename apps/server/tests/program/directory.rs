@@ -3,14 +3,13 @@
 use std::fs::{self, Permissions};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::common::seeded::{FailedStart, SeededServer};
-use crate::common::timeouts::output;
-use crate::common::{PROGRAM, TIMEOUT, free_url};
+use crate::common::timeouts::{output, poll};
+use crate::common::{PROGRAM, free_url};
 use crate::ctl::{self, soon};
 
 /// A failed start must not leave a data directory behind, because that directory would record
@@ -48,21 +47,15 @@ fn server_killed_during_bootstrap_starts_again() {
         let mut command = Command::new(PROGRAM);
         command.args(kept.0.args()).stderr(Stdio::null());
         let mut begins = command.spawn().expect("process should start");
-        until_there(&kept.data());
+        poll("the data directory", Duration::from_micros(100), || {
+            kept.data().exists()
+        });
         thread::sleep(Duration::from_millis(moment) / 2);
         begins.kill().expect("process should be running");
         begins.wait().expect("failed to wait for the process");
         kept.0.restart();
         soon(&kept.0.client_url, &["put", "key", "x"]);
         kept.0.kill();
-    }
-}
-
-fn until_there(path: &Path) {
-    let started_at = Instant::now();
-    while !path.exists() {
-        assert!(started_at.elapsed() < TIMEOUT, "{path:?}");
-        thread::sleep(Duration::from_micros(100));
     }
 }
 

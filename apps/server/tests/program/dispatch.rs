@@ -5,13 +5,13 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use axum::http::{Request, StatusCode};
-use littleraft_test_support::skipped;
+use littleraft_test_support::{skipped, until};
 use tonic::body::Body;
 use tonic::codegen::Service;
 
 use crate::common::timeouts::{BOUND, block_on};
 use crate::common::{Server, TWO_AND_A_WITNESS, free_port};
-use crate::ctl::{ctl, soon, text, until};
+use crate::ctl::{ctl, soon, text};
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 /// A gRPC message that puts the key `k`.

@@ -1,12 +1,12 @@
 //! The servers' logs must explain why the leader changed.
 
-use littleraft_test_support::skipped;
+use littleraft_test_support::{skipped, until};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::leader;
 use crate::common::Server;
 use crate::common::timeouts::block_on;
-use crate::ctl::{ctl, soon, until};
+use crate::ctl::{ctl, soon};
 use crate::flushed::strace;
 
 #[test]

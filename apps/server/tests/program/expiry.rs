@@ -6,11 +6,11 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 
-use littleraft_test_support::Authority;
+use littleraft_test_support::{Authority, until};
 use time::{Duration, OffsetDateTime};
 
 use crate::common::{Server, TestDir, free_port};
-use crate::ctl::{after, until};
+use crate::ctl::after;
 
 const METRIC: &str = "little_raft_certificate_expiry_timestamp_seconds{";
 

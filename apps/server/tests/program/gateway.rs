@@ -4,9 +4,8 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::time::Duration;
 
-use littleraft_test_support::skipped;
+use littleraft_test_support::{eventually_async, skipped};
 use serde_json::{Value, json};
 
 use crate::common::timeouts;
@@ -207,17 +206,21 @@ impl Server {
             ..Default::default()
         };
         let mut kv = self.kv().await;
-        while kv.range(request.clone()).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        eventually_async(async || kv.range(request.clone()).await).await;
     }
 
     /// Waits until etcd has determined its cluster version, which takes up to 5 s after the first
     /// election. Until then, etcd rejects all downgrade requests.
     async fn has_agreed_on_a_version(&self) {
-        while http(self.address(), "/version").contains("not_decided") {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        eventually_async(async || {
+            let version = http(self.address(), "/version");
+            if version.contains("not_decided") {
+                Err(version)
+            } else {
+                Ok(())
+            }
+        })
+        .await;
     }
 }
 

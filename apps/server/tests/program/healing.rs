@@ -10,10 +10,11 @@ use littleraft::raw::DurableStateMachine;
 use littleraft_api::etcdserverpb::PutRequest;
 use littleraft_server::command::command::Kind;
 use littleraft_server::store::{Store, encode};
+use littleraft_test_support::until;
 
 use crate::common::tmpfs::Disk;
 use crate::common::{Server, TWO_AND_A_WITNESS, http};
-use crate::ctl::{ctl, members, soon, until};
+use crate::ctl::{ctl, members, soon};
 
 const VALUE: &str = "a value that is found in the files";
 const WAITING: &str = "cannot enter a cluster yet";

@@ -16,7 +16,7 @@ use littleraft_api::etcdserverpb::{
 };
 use littleraft_api::lock::lock_client::LockClient;
 use littleraft_api::lock::{LockRequest, UnlockRequest};
-use littleraft_test_support::Authority;
+use littleraft_test_support::{Authority, until};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::Code;
@@ -25,7 +25,6 @@ use tonic::transport::Channel;
 use crate::common::hostile::*;
 use crate::common::timeouts::{BOUND, block_on};
 use crate::common::{Server, TIMEOUT, TestDir, free_port, http, when_available};
-use crate::ctl::until;
 
 /// Returns the number of the server's threads (`task`) or open files (`fd`).
 fn count(server: &Server, what: &str) -> usize {

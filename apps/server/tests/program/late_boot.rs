@@ -6,11 +6,12 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::PutRequest;
+use littleraft_test_support::until;
 use tonic::Code;
 
 use crate::common::timeouts::{BOUND, block_on};
 use crate::common::{Server, TWO_AND_A_WITNESS, TestDir, http};
-use crate::ctl::{soon, text, until};
+use crate::ctl::{soon, text};
 
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(100);
 const WAITING: &str = "waiting for peers: no member has replied";

@@ -15,7 +15,8 @@ use littleraft_api::etcdserverpb::{
 };
 use littleraft_api::lock::lock_client::LockClient;
 use littleraft_api::lock::{LockRequest, UnlockRequest};
-use tokio::time::{sleep, timeout};
+use littleraft_test_support::{eventually_async, until};
+use tokio::time::timeout;
 use tonic::Response;
 use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;
@@ -97,11 +98,11 @@ async fn leases(channel: Channel) -> Vec<String> {
             .into_inner();
         keys.kvs.iter().any(|kv| kv.key == "short")
     };
-    let gone = async {
-        while is_there(&mut kv).await {
-            sleep(Duration::from_millis(50)).await;
-        }
-    };
+    let gone = eventually_async(async || {
+        (!is_there(&mut kv).await)
+            .then_some(())
+            .ok_or("the key exists")
+    });
     timeout(TIMEOUT, gone).await.expect("lease should expire");
     transcript.record("after its end", kv.range(all()).await);
     transcript.answers
@@ -167,18 +168,12 @@ async fn locks(channel: Channel) -> Vec<String> {
 }
 
 async fn wait_for_keys(kv: &mut KvClient<Channel>, count: i64) {
-    let wait = async {
-        while kv
-            .range(all())
-            .await
-            .expect("request should succeed")
-            .into_inner()
-            .count
-            != count
-        {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
+    let wait = eventually_async(async || {
+        let range = kv.range(all()).await.expect("request should succeed");
+        let found = range.into_inner().count;
+        (found == count).then_some(()).ok_or(found)
+    });
+    // A longer wait could succeed because a lease expires.
     let waited = timeout(TIMEOUT, wait).await;
     waited.unwrap_or_else(|_| panic!("timed out waiting for {count} keys"));
 }
@@ -300,7 +295,7 @@ fn observer_receives_each_leader() {
 #[test]
 fn checkpoint_survives_a_restart_until_the_lease_is_renewed() {
     use crate::common::Server;
-    use crate::ctl::{after, soon, until};
+    use crate::ctl::{after, soon};
 
     let flags = [
         "--feature-gates=LeaseCheckpoint=true",

@@ -7,11 +7,12 @@ use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
 use littleraft_api::health::HealthCheckRequest;
 use littleraft_api::health::health_check_response::ServingStatus;
 use littleraft_api::health::health_client::HealthClient;
+use littleraft_test_support::until;
 use tonic::Code;
 
 use crate::common::timeouts::block_on;
 use crate::common::{Server, TestDir, http};
-use crate::ctl::{ctl, soon, text, until};
+use crate::ctl::{ctl, soon, text};
 
 impl Server {
     fn page(&self, path: &str) -> String {

@@ -1,10 +1,12 @@
 //! Runs servers with the arguments in our Kubernetes manifest. Only the addresses and the volume's
 //! mount point are replaced.
 
+use littleraft_test_support::until;
+
 use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::common::{Server, TestDir, free_port};
-use crate::ctl::{ctl, members, soon, until};
+use crate::ctl::{ctl, members, soon};
 
 const MANIFEST: &str = "../packaging/kubernetes.yaml";
 const PEERS: &str = "little-raft-peers.default.svc";

@@ -1,9 +1,10 @@
 //! Tests the `member` commands (add, remove, promote and update) against a running cluster.
 
+use littleraft_test_support::until;
 use serde_json::Value;
 
 use crate::common::{SHORT_ELECTION, Server, free_port, free_url};
-use crate::ctl::{ctl_at, rejected, soon, text, until};
+use crate::ctl::{ctl_at, rejected, soon, text};
 
 fn endpoints(servers: &[&Server]) -> String {
     let urls: Vec<&str> = servers

@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use littleraft_test_support::skipped;
+use littleraft_test_support::{eventually_async, skipped, until};
 
 use crate::common::timeouts;
 use crate::common::{Server, TIMEOUT, TWO_AND_A_WITNESS, free_url, http};
-use crate::ctl::{soon, until};
+use crate::ctl::soon;
 
 /// The metrics used by etcd's dashboard and alerts, limited to those that a single member exports.
 const NAMES: &[&str] = &[
@@ -82,9 +82,7 @@ fn shape(page: &str, name: &str) -> (Option<String>, BTreeSet<String>) {
 /// Waits until the server serves reads.
 async fn serves(server: &Server) {
     let client = server.client();
-    while client.get("any", TIMEOUT).await.is_err() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually_async(async || client.get("any", TIMEOUT).await).await;
 }
 
 #[test]
@@ -225,15 +223,17 @@ fn witness_exports_log_metrics_but_no_store_metrics() {
     let group = Server::cluster(TWO_AND_A_WITNESS);
     let page = timeouts::block_on(async {
         drop(group[2].channel().await);
-        loop {
+        eventually_async(async || {
             let page = page(&group[2]);
             let flushes = value(&page, "etcd_disk_wal_fsync_duration_seconds_count");
             // The witness may report a leader before it has synced its log for the first time.
             if value(&page, "etcd_server_has_leader") == Some(1.0) && flushes >= Some(1.0) {
-                return page;
+                Ok(page)
+            } else {
+                Err(page)
             }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        })
+        .await
     });
     assert!(!page.contains("etcd_disk_backend_commit_duration_seconds"));
     assert!(!page.contains("etcd_mvcc_db_total_size_in_bytes"));

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use littleraft_test_support::until;
+
 use crate::common::{Server, TestDir, free_url};
-use crate::ctl::{after, ctl, members, revision, soon, text, until};
+use crate::ctl::{after, ctl, members, revision, soon, text};
 
 fn recover(dir: &str, word: &[&str]) -> (Option<i32>, String, String) {
     let ended = ctl(&[&["recover", "--data-dir", dir], word].concat());

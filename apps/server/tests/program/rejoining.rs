@@ -6,22 +6,23 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
 use littleraft_api::health::HealthCheckRequest;
 use littleraft_api::health::health_check_response::ServingStatus;
 use littleraft_api::health::health_client::HealthClient;
+use littleraft_test_support::until;
 
 use crate::accounts::Accounts;
 use crate::cluster::leader;
-use crate::common::timeouts::block_on;
+use crate::common::timeouts::{block_on, poll};
 use crate::common::{
     Server, TIMEOUT, TestDir, disable_elections, free_port, free_url, http, try_http,
     when_available,
 };
-use crate::ctl::{ctl, members, soon, text, until};
+use crate::ctl::{ctl, members, soon, text};
 use crate::transcript::CHEAP_PASSWORDS;
 
 /// Rejoining needs a stable leader, which a shorter timeout prevents on a busy host.
@@ -547,17 +548,8 @@ fn is_ok(address: &str, path: &str) -> bool {
     try_http(address, path).is_ok_and(|page| page.starts_with("HTTP/1.1 200"))
 }
 
-/// Like [`until`], but with almost no backoff, to observe a state that lasts only briefly.
-fn poll(what: &str, mut holds: impl FnMut() -> bool) {
-    let started_at = Instant::now();
-    while !holds() {
-        assert!(
-            started_at.elapsed() < TIMEOUT,
-            "timed out waiting for {what}"
-        );
-        thread::sleep(Duration::from_millis(1));
-    }
-}
+/// The polling interval for a state that lasts only briefly.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 #[test]
 fn rejoining_member_is_not_healthy_before_it_votes() {
@@ -586,7 +578,7 @@ fn rejoining_member_is_not_healthy_before_it_votes() {
     };
     let can_read = || block_on(async { server.kv().await.range(request.clone()).await.is_ok() });
     let check = |what: &str, passes: &dyn Fn() -> bool| {
-        poll(what, passes);
+        poll(what, POLL_INTERVAL, passes);
         assert!(is_ok(server.address(), "/readyz/non_learner"), "{what}");
     };
     thread::scope(|scope| {
@@ -641,8 +633,8 @@ fn rejoining_member_requires_authentication_for_dashboard_and_status() {
         status.unwrap_err().message().contains("user name is empty")
     };
     thread::scope(|scope| {
-        scope.spawn(|| poll("the dashboard", dashboard_rejects));
-        scope.spawn(|| poll("the status", status_rejects));
+        scope.spawn(|| poll("the dashboard", POLL_INTERVAL, dashboard_rejects));
+        scope.spawn(|| poll("the status", POLL_INTERVAL, status_rejects));
     });
 }
 

@@ -2,7 +2,6 @@
 //! still succeed even though they need space in the log and the store.
 
 use std::fs;
-use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use littleraft_api::etcdserverpb::kv_client::KvClient;
@@ -10,13 +9,13 @@ use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest,
 };
+use littleraft_test_support::{eventually_async, until};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::common::timeouts::block_on;
 use crate::common::tmpfs::Disk;
 use crate::common::{Server, TIMEOUT};
-use crate::ctl::until;
 
 /// The size of the disk. A smaller disk would get a smaller reserve.
 const DISK: &str = "size=512m";
@@ -98,12 +97,8 @@ async fn compact(kv: &mut KvClient<Channel>, revision: i64) {
         .expect("compaction should succeed");
 }
 
-async fn until_there_is_room(kv: &mut KvClient<Channel>) {
-    let started_at = Instant::now();
-    while let Err(status) = put(kv, "more").await {
-        assert!(started_at.elapsed() < TIMEOUT, "{status}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+async fn wait_for_space(kv: &mut KvClient<Channel>) {
+    eventually_async(async || put(kv, "more").await).await;
 }
 
 #[test]
@@ -141,7 +136,7 @@ fn deletions_and_compactions_work_on_full_disk_across_restarts() {
             .expect_err("put should fail on a full disk");
         delete_for_good(&mut kv, "key08").await;
         disk.empty();
-        until_there_is_room(&mut kv).await;
+        wait_for_space(&mut kv).await;
         assert_eq!(
             reserve_bytes(&disk),
             RESERVE_BYTES,
@@ -181,7 +176,7 @@ fn deleting_keys_frees_a_full_disk() {
         // Log compaction also frees some space, but not enough for these puts. They succeed only if
         // the space used by the deleted keys has also been freed.
         for _ in 0..number / 2 {
-            until_there_is_room(&mut kv).await;
+            wait_for_space(&mut kv).await;
         }
     });
 }

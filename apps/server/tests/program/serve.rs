@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -11,12 +11,12 @@ use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{
     AlarmRequest, AlarmType, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
+use littleraft_test_support::{until, until_some};
 use prost::Message;
 use tonic::Code;
 
 use crate::common::timeouts::{block_on, output};
 use crate::common::{PROGRAM, Server, TestDir, free_port, free_url, http};
-use crate::ctl::until;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -57,14 +57,7 @@ impl Server {
 
     fn terminate(&mut self) -> Option<i32> {
         self.request_stop();
-        let start = Instant::now();
-        while start.elapsed() < TIMEOUT {
-            if let Some(status) = self.exit_status() {
-                return status.code();
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        panic!("the server did not stop");
+        until_some("the server to stop", || self.exit_status()).code()
     }
 }
 

@@ -1,11 +1,13 @@
 //! A member that has just started must not serve stale state, even for serializable reads.
 
 use std::fs;
+use std::pin::pin;
 use std::time::Duration;
 
 use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_api::etcdserverpb::watch_request::RequestUnion;
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, RangeResponse, WatchCreateRequest};
+use littleraft_test_support::until;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
@@ -63,15 +65,15 @@ async fn send_request(channel: Channel) -> (RangeResponse, Watches, i64) {
 async fn query_first(three: &mut [Server]) -> (RangeResponse, Watches, i64) {
     three[..2].iter().for_each(|server| server.pause());
     three[2].restart();
-    let mut pending = tokio::spawn(send_request(three[2].channel().await));
+    let mut pending = pin!(send_request(three[2].channel().await));
     let early = timeout(SILENCE, &mut pending).await;
     let address = three[2].address();
     let live = http(address, "/livez");
     three[..2].iter().for_each(|server| server.resume());
     assert!(live.starts_with("HTTP/1.1 200"), "{live}");
     match early {
-        Ok(early) => early.expect("task should not panic"),
-        Err(_) => pending.await.expect("task should not panic"),
+        Ok(early) => early,
+        Err(_) => pending.await,
     }
 }
 
@@ -128,7 +130,7 @@ fn readded_wiped_member_never_returns_empty_state() {
     let peer = three[2].flag("--listen-peer-urls");
     let data = three[2].flag("--data-dir");
     let is_known = || members(&others).iter().any(|row| row.contains("m2"));
-    ctl::until("the last member to be listed", is_known);
+    until("the last member to be listed", is_known);
     three[2].kill();
     let list = members(&others);
     let row = list.iter().find(|row| row.contains(&peer));

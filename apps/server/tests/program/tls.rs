@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use littleraft_api::authpb::permission::Type;
-use littleraft_test_support::{Authority, Issued, Side};
+use littleraft_test_support::{Authority, Issued, Side, until};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
@@ -14,7 +14,7 @@ use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, Stream
 
 use crate::accounts::{Accounts, ROOT};
 use crate::common::{Server, TestDir, free_port, free_url};
-use crate::ctl::{ctl, soon, text, until};
+use crate::ctl::{ctl, soon, text};
 
 fn name(path: &Path) -> &str {
     path.to_str().expect("value should be UTF-8")

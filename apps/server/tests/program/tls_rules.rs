@@ -7,13 +7,13 @@ use std::path::Path;
 
 use apps_common::tls::trust::pem::{certificates, key};
 use apps_common::tls::trust::{Trust, provider_with};
-use littleraft_test_support::{Authority, Issued, skipped};
+use littleraft_test_support::{Authority, Issued, skipped, until};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::common::timeouts::BOUND;
 use crate::common::{Server, TestDir};
-use crate::ctl::{ctl, soon, until};
+use crate::ctl::{ctl, soon};
 
 const TLS13: u16 = 0x1301;
 /// TLS 1.2 cipher suites.

@@ -6,13 +6,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use littleraft_api::etcdserverpb::RangeRequest;
+use littleraft_test_support::until;
 use serde_json::json;
 use tonic::{Code, Request};
 
 use crate::accounts::{Accounts, ROOT};
 use crate::common::timeouts::block_on;
 use crate::common::{Server, TestDir};
-use crate::ctl::{ctl, soon, until};
+use crate::ctl::{ctl, soon};
 use crate::transcript::CHEAP_PASSWORDS;
 
 /// Returns a token for root issued by `server`.

@@ -19,12 +19,12 @@ use littleraft_api::lock::LockRequest;
 use littleraft_api::lock::lock_client::LockClient;
 use littleraft_api::mvccpb::Event;
 use littleraft_launcher::client::Outcome;
-use littleraft_test_support::skipped;
+use littleraft_test_support::{eventually_async, skipped, until};
 
 use crate::common::timeouts::block_on;
 use crate::common::watches::{Watches, channel_of_requests, revision, watch};
 use crate::common::{Server, http};
-use crate::ctl::{soon, until};
+use crate::ctl::soon;
 
 /// A client action and the number of responses that it causes on the stream.
 type Step = (Action, usize);
@@ -389,9 +389,7 @@ fn shutdown_cancels_long_running_requests_immediately() {
             health.message().await.expect("stream should end cleanly"),
             None
         );
-        while server.exit_status().is_none() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        until("the server to exit", || server.exit_status().is_some());
         // The server logs this warning if it waits until the end of the grace period.
         assert!(!server.logged().contains("aborted at shutdown"));
     });
@@ -480,13 +478,14 @@ fn require_leader_watch_ends_without_leader() {
         // The other watch resumes where it left off.
         servers[1..].iter_mut().for_each(Server::restart);
         let client = servers[1].client();
-        let written = loop {
-            let outcome = client.put("key", "", Duration::from_secs(5)).await;
-            if let Outcome::Acknowledged { revision } = outcome {
-                break revision;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        };
+        let written =
+            eventually_async(
+                async || match client.put("key", "", Duration::from_secs(5)).await {
+                    Outcome::Acknowledged { revision } => Ok(revision),
+                    outcome => Err(format!("{outcome:?}")),
+                },
+            )
+            .await;
         // An earlier attempt may also have been applied.
         let is_written = |event: &Event| {
             event

@@ -5,10 +5,10 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use littleraft_test_support::skipped;
+use littleraft_test_support::{skipped, until};
 
 use crate::common::{PROGRAM, Server, TestDir};
-use crate::ctl::{soon, until};
+use crate::ctl::soon;
 
 /// A command whose output goes to a file. It is killed on drop.
 struct Watching {

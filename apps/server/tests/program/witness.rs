@@ -3,34 +3,17 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use littleraft_api::etcdserverpb::PutRequest;
+use littleraft_test_support::{eventually_async, until_some};
 use serde_json::Value;
 
-use crate::common::timeouts::{block_on, output};
-use crate::common::{PROGRAM, SHORT_ELECTION, Server, TIMEOUT, TWO_AND_A_WITNESS, free_url};
+use crate::common::timeouts::{block_on, output, poll};
+use crate::common::{PROGRAM, SHORT_ELECTION, Server, TWO_AND_A_WITNESS, free_url};
 use crate::ctl::{ctl_at, rejected, soon, text};
 
 const WITNESS: usize = 2;
-
-fn until<T>(what: &str, mut send_request: impl FnMut() -> Option<T>) -> T {
-    let started_at = Instant::now();
-    loop {
-        if let Some(answer) = send_request() {
-            return answer;
-        }
-        assert!(
-            started_at.elapsed() < TIMEOUT,
-            "timed out waiting for {what}"
-        );
-        std::thread::sleep(
-            started_at
-                .elapsed()
-                .clamp(Duration::from_millis(20), Duration::from_millis(200)),
-        );
-    }
-}
 
 fn status(server: &Server) -> Option<Value> {
     let output = ctl_at(&server.client_url, &["status", "-w", "json"]);
@@ -41,7 +24,7 @@ fn status(server: &Server) -> Option<Value> {
 
 /// Returns the index of the leader, which is a full replica.
 fn leader(three: &[Server]) -> usize {
-    until("a leader", || {
+    until_some("a leader", || {
         (0..WITNESS).find(|n| {
             let status = status(&three[*n]);
             status.is_some_and(|status| status["leader"] == status["header"]["member_id"])
@@ -80,16 +63,12 @@ fn put_all(server: &Server, keys: impl IntoIterator<Item = String>, value: &str)
     block_on(async {
         let mut kv = server.kv().await;
         for key in keys {
-            let started_at = Instant::now();
             let request = PutRequest {
                 key: key.into(),
                 value: value.to_owned().into(),
                 ..PutRequest::default()
             };
-            while let Err(status) = kv.put(request.clone()).await {
-                assert!(started_at.elapsed() < TIMEOUT, "{status}");
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
+            eventually_async(async || kv.put(request.clone()).await).await;
         }
     });
 }
@@ -133,7 +112,7 @@ fn witness_uses_little_disk_space() {
     let keys = (0..300).map(|number| format!("key{}", number % 10));
     put_all(&three[leads], keys, &"x".repeat(100_000));
     let used = |n: usize| bytes_in(&three[n].folder.0.join("data"));
-    let bytes = until("a small directory", || {
+    let bytes = until_some("a small directory", || {
         let bytes = used(WITNESS);
         (bytes < 20 << 20).then_some(bytes)
     });
@@ -156,7 +135,7 @@ fn witness_identifies_itself_and_redirects_clients() {
     let leads = leader(&three);
     let full = &three[leads].client_url;
     let witness = &three[WITNESS].client_url;
-    let follows = until("the witness to know the leader", || {
+    let follows = until_some("the witness to know the leader", || {
         status(&three[WITNESS]).filter(|status| status["leader"].is_u64())
     });
     assert_eq!(follows["isWitness"], true);
@@ -208,7 +187,7 @@ fn witness_joins_and_leaves() {
         let added = soon(&first.client_url, &[&add[..], flags].concat());
         // A member learns of its removal when its election timeout expires.
         let joined = Server::joining(name, &peer, &members, &[flags, &SHORT_ELECTION].concat());
-        until("the new member to become a voter", || {
+        until_some("the new member to become a voter", || {
             let rows = soon(&first.client_url, &["member", "list"]);
             let is_it = |row: &&str| row.contains(&peer) && row.split(", ").nth(5) == Some("false");
             rows.lines()
@@ -237,7 +216,7 @@ fn witness_joins_and_leaves() {
         .next()
         .expect("row should have an ID");
     soon(&first.client_url, &["member", "remove", id]);
-    let ended = until("the server to exit", || witness.exit_status());
+    let ended = until_some("the server to exit", || witness.exit_status());
     assert_eq!(ended.code(), Some(0), "{}", witness.logged());
 }
 
@@ -264,7 +243,7 @@ fn data_directory_cannot_switch_between_witness_and_full() {
         ),
     ] {
         three[n].restart();
-        let ended = until("the server to exit", || three[n].exit_status());
+        let ended = until_some("the server to exit", || three[n].exit_status());
         assert_eq!(ended.code(), Some(1));
         assert!(three[n].logged().contains(why), "{}", three[n].logged());
     }
@@ -280,7 +259,7 @@ fn member_started_as_wrong_kind_reports_mismatch() {
     let add = ["member", "add", "w", "--witness", "--peer-urls", &peer];
     soon(&first.client_url, &add);
     let mut full = Server::joining("w", &peer, &members, &[]);
-    let ended = until("the server to exit", || full.exit_status());
+    let ended = until_some("the server to exit", || full.exit_status());
     assert_eq!(ended.code(), Some(1));
     let logged = full.logged();
     assert!(
@@ -296,22 +275,19 @@ fn wiped_witness_is_ready_only_once_it_votes() {
     put_all(&three[0], ["key1".into()], "x");
     let data_dir = three[WITNESS].flag("--data-dir").to_owned();
     let member_file = format!("{data_dir}.member");
-    until("the witness's member file", || {
+    until_some("the witness's member file", || {
         std::fs::metadata(&member_file).ok()
     });
     three[WITNESS].kill();
     std::fs::remove_dir_all(&data_dir).expect("directory should be removable");
     three[WITNESS].restart();
-    until("the witness's port", || status(&three[WITNESS]));
+    until_some("the witness's port", || status(&three[WITNESS]));
     // Poll without a backoff, because the witness is a learner only briefly.
-    let started_at = Instant::now();
-    while !three[WITNESS].is_ready() {
-        assert!(
-            started_at.elapsed() < TIMEOUT,
-            "the witness should become ready"
-        );
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    poll(
+        "the witness to become ready",
+        Duration::from_millis(5),
+        || three[WITNESS].is_ready(),
+    );
     three[1].kill();
     put_all(&three[0], ["key2".into()], "x");
 }

@@ -1,9 +1,10 @@
 //! Membership changes and leadership transfers. Each request is retried until it succeeds, because
 //! the server that handles it may be killed.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use littleraft_launcher::client::Client;
+use littleraft_test_support::eventually_async;
 use tokio::task::JoinHandle;
 use tonic::Status;
 
@@ -72,13 +73,10 @@ impl TestCluster {
 
     /// Waits until a removed replica has exited.
     pub async fn gone(&mut self, which: usize) {
-        let started_at = Instant::now();
-        while self.replicas.state(which) != State::Down {
-            assert!(
-                started_at.elapsed() < TIMEOUT,
-                "replica {which} was removed but did not exit"
-            );
-            tokio::time::sleep(POLL).await;
-        }
+        eventually_async(async || match self.replicas.state(which) {
+            State::Down => Ok(()),
+            state => Err(format!("replica {which} was removed, but is {state:?}")),
+        })
+        .await;
     }
 }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::StatusResponse;
 use littleraft_launcher::client::Client;
+use littleraft_test_support::eventually_async;
 use tonic::transport::Channel;
 
 use ledger::Ledger;
@@ -137,20 +138,16 @@ impl TestCluster {
         what: &str,
         mut send_request: impl AsyncFnMut(&Self) -> Option<T>,
     ) -> T {
-        let started_at = Instant::now();
-        loop {
+        eventually_async(async || {
             if let Some(answer) = send_request(self).await {
-                return answer;
+                return Ok(answer);
             }
             let states = self.states();
             let ended = |state: &State| matches!(state, State::Ended(_));
             assert!(!states.iter().any(ended), "waiting for {what}: {states:?}");
-            assert!(
-                started_at.elapsed() < TIMEOUT,
-                "timed out waiting for {what}: {states:?}"
-            );
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+            Err(format!("{what}: {states:?}"))
+        })
+        .await
     }
 
     pub fn states(&mut self) -> Vec<State> {

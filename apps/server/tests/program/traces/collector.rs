@@ -1,8 +1,8 @@
 //! An in-memory trace collector.
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use littleraft_test_support::eventually_async;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };
@@ -62,14 +62,8 @@ impl Collector {
 
     /// Waits for the request span in `trace`.
     pub async fn call(&self, trace: u128) -> Span {
-        loop {
-            let is_call =
-                |span: &Span| span.trace_id == trace.to_be_bytes() && span.name.contains('/');
-            if let Some(call) = self.spans().into_iter().find(is_call) {
-                return call;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let is_call = |span: &Span| span.trace_id == trace.to_be_bytes() && span.name.contains('/');
+        eventually_async(async || self.spans().into_iter().find(is_call).ok_or("no span")).await
     }
 }
 

@@ -2,9 +2,8 @@
 
 mod collector;
 
-use std::time::Duration;
-
 use littleraft_api::etcdserverpb::PutRequest;
+use littleraft_test_support::{eventually_async, until};
 use rustix::process::{WaitOptions, waitpid};
 use tonic::{Request, Status};
 
@@ -36,13 +35,7 @@ async fn put(server: &Server, trace: Option<(u128, bool)>) -> Result<(), Status>
 }
 
 async fn ready(server: &Server) {
-    while put(server, None).await.is_err() {}
-}
-
-async fn until(mut holds: impl FnMut() -> bool) {
-    while !holds() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    eventually_async(async || put(server, None).await).await;
 }
 
 /// Starts three servers and returns them with the leader first.
@@ -143,12 +136,12 @@ fn unreachable_collector_warns_once_and_fails_no_requests() {
                 .await
                 .expect("put should succeed without a collector");
         }
-        until(|| server.logged().contains("dropping traces")).await;
+        until("a warning", || server.logged().contains("dropping traces"));
         let (collector, _) = Collector::start(port);
         put(&server, Some((1, true)))
             .await
             .expect("put should succeed");
-        until(|| !collector.spans().is_empty()).await;
+        until("a span", || !collector.spans().is_empty());
         server.stop();
         assert_eq!(server.logged().matches("dropping traces").count(), 1);
     });
@@ -173,7 +166,7 @@ fn hanging_collector_blocks_neither_requests_nor_shutdown() {
                 .expect("put should succeed without a collector");
         }
         server.request_stop();
-        until(|| server.exit_status().is_some()).await;
+        until("the server to exit", || server.exit_status().is_some());
         assert!(!server.logged().contains("panicked"));
     });
 }
