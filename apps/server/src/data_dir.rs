@@ -180,11 +180,10 @@ mod tests {
 
     #[test]
     fn data_dir_is_owner_only() {
-        let name = format!("little-raft-private-{}", std::process::id());
-        let dir = std::env::temp_dir().join(name);
+        let parent = tempfile::tempdir().expect("temp dir should be writable");
+        let dir = parent.path().join("data");
         make(&dir).expect("temp dir should be writable");
         let mode = fs::metadata(&dir).map(|metadata| metadata.permissions().mode() & 0o777);
-        let _ = fs::remove_dir(&dir);
         assert_eq!(mode.ok(), Some(0o700));
     }
 

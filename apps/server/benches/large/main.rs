@@ -7,7 +7,6 @@
 #[path = "../common/mod.rs"]
 mod common;
 
-use std::fs::{self, File};
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -100,8 +99,7 @@ impl Store {
 
     async fn backup(&self) -> Duration {
         let start = Instant::now();
-        let path = self.parent.join(format!("backup-{}", std::process::id()));
-        let mut file = File::create(&path).expect("file should be writable");
+        let mut file = tempfile::tempfile_in(&self.parent).expect("directory should be writable");
         let mut client = MaintenanceClient::new(connect(self.member).await);
         let chunks = client.snapshot(SnapshotRequest {}).await;
         let mut chunks = chunks.expect("backup should start").into_inner();
@@ -110,9 +108,7 @@ impl Store {
                 .expect("file should be writable");
         }
         file.sync_all().expect("file should be writable");
-        let time = start.elapsed();
-        fs::remove_file(path).expect("file should be removable");
-        time
+        start.elapsed()
     }
 
     async fn join(&self) -> Duration {

@@ -6,11 +6,11 @@
 
 pub mod client;
 mod cluster;
+mod ports;
 mod process;
-mod resources;
 mod server;
 
 pub use cluster::{Cluster, poll};
+pub use ports::{free_port, free_url};
 pub use process::Process;
-pub use resources::{TestDir, free_port, free_url};
 pub use server::{Addresses, MemberFlags, Product, Server};

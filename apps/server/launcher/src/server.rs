@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 
 use littleraft_test_support::free_address;
 use rustix::process::Signal;
+use tempfile::TempDir;
 
-use crate::{Process, TestDir};
+use crate::Process;
 
 /// The flags that every member needs.
 #[allow(missing_docs, reason = "the fields are named after etcd's flags")]
@@ -102,7 +103,7 @@ impl Addresses {
 /// A running server. Dropping it kills the process and deletes its data directory.
 pub struct Server {
     process: Process,
-    dir: TestDir,
+    dir: TempDir,
 }
 
 impl Server {
@@ -120,14 +121,15 @@ impl Server {
         parent: &Path,
         flags: &[&str],
     ) -> Self {
-        let dir = TestDir::new_in(parent);
+        std::fs::create_dir_all(parent).expect("directory should be writable");
+        let dir = TempDir::new_in(parent).expect("directory should be writable");
         let entry = |member: &Addresses| format!("{}=http://{}", member.name(), member.advertised);
         let member = MemberFlags {
             client_url: &format!("http://{}", own.client),
             listen_peer_url: &format!("http://{}", own.peer),
             advertise_peer_url: &format!("http://{}", own.advertised),
             initial_cluster: &cluster.iter().map(entry).collect::<Vec<_>>().join(","),
-            data_dir: &dir.0.join("data"),
+            data_dir: &dir.path().join("data"),
         };
         let common = ["--name", &own.name(), "--log-level", "error"];
         let args = member.after(&[product.subcommand.as_slice(), &common, flags].concat());
@@ -138,7 +140,7 @@ impl Server {
 
     /// Returns the path of the data directory.
     pub fn data_dir(&self) -> PathBuf {
-        self.dir.0.join("data")
+        self.dir.path().join("data")
     }
 
     /// Returns the process.

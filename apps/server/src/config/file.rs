@@ -144,13 +144,10 @@ fn short_message(error: &clap::Error) -> String {
 mod tests {
     use super::*;
 
-    fn read_text(name: &str, text: &str) -> Result<(ServeArgs, Vec<String>), String> {
-        let file = format!("little-raft-{name}-{}.yml", std::process::id());
-        let file = std::env::temp_dir().join(file);
-        fs::write(&file, text).expect("temp dir should be writable");
-        let read = read(&file);
-        drop(fs::remove_file(file));
-        read.map_err(|error| error.to_string())
+    fn read_text(text: &str) -> Result<(ServeArgs, Vec<String>), String> {
+        let file = tempfile::NamedTempFile::new().expect("temp dir should be writable");
+        fs::write(&file, text).expect("file should be writable");
+        read(file.path()).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -181,7 +178,7 @@ peer-transport-security:
   client-key-file: dial.key
 nmae: db2
 ";
-        let (args, warnings) = read_text("keys", text).expect("file should be valid");
+        let (args, warnings) = read_text(text).expect("file should be valid");
         assert_eq!(args.member.name, "db1");
         assert_eq!(args.data_dir, None);
         assert_eq!(
@@ -203,7 +200,7 @@ nmae: db2
         assert_eq!(peer.peer_client_key_file, Some("dial.key".into()));
         let says = "ignoring unknown setting nmae; did you mean name?";
         assert_eq!(warnings, [says]);
-        assert!(read_text("empty", "").is_ok());
+        assert!(read_text("").is_ok());
     }
 
     #[test]
@@ -226,7 +223,7 @@ nmae: db2
                 "not provided: --key-file",
             ),
         ] {
-            let error = read_text("wrong", text)
+            let error = read_text(text)
                 .map(drop)
                 .expect_err("file should be rejected");
             assert!(

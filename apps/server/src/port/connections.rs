@@ -309,10 +309,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stalled_handshake_is_disconnected() {
-        let dir = std::env::temp_dir().join(format!("little-raft-silent-{}", std::process::id()));
+        let dir = tempfile::tempdir().expect("temp dir should be writable");
         let certificates = Certificates {
-            own: dir.join("cert.pem"),
-            key: dir.join("key.pem"),
+            own: dir.path().join("cert.pem"),
+            key: dir.path().join("key.pem"),
             trusted: None,
             revoked: None,
             allowed: None,
@@ -344,6 +344,5 @@ mod tests {
             started_at.elapsed().as_secs(),
             FIRST_REQUEST_TIMEOUT.as_secs()
         );
-        drop(std::fs::remove_dir_all(dir));
     }
 }

@@ -98,10 +98,9 @@ mod tests {
 
     #[tokio::test]
     async fn only_stale_socket_is_replaced() {
-        let dir = std::env::temp_dir().join(format!("little-raft-socket-{}", std::process::id()));
-        fs::create_dir_all(&dir).expect("temp dir should be writable");
-        let socket = dir.join("socket");
-        let file = dir.join("file");
+        let dir = tempfile::tempdir().expect("temp dir should be writable");
+        let socket = dir.path().join("socket");
+        let file = dir.path().join("file");
         fs::write(&file, "text").expect("temp dir should be writable");
         let refused = async |path: &Path| match Socket::new(path).await {
             Ok(_) => panic!("{} was replaced", path.display()),
@@ -120,6 +119,5 @@ mod tests {
             .expect("stale socket should be replaced");
         drop(ours);
         assert!(!socket.exists(), "socket file should be removed on drop");
-        drop(fs::remove_dir_all(dir));
     }
 }

@@ -50,8 +50,8 @@ fn with_a_key(file: &File, key: &Bytes, (before, library): (LogId, LibraryState)
 
 #[test]
 fn corruption_found_by_a_read_stops_the_server() {
-    let data_dir = format!("little-raft-serve-{}", std::process::id());
-    let data_dir = std::env::temp_dir().join(data_dir);
+    let dir = tempfile::tempdir().expect("temp dir should be writable");
+    let data_dir = dir.path().join("data");
     let mut config = sole_member(&data_dir);
     config.client_ports.clear();
     let key = Bytes::from_static(b"key");
@@ -89,7 +89,6 @@ fn corruption_found_by_a_read_stops_the_server() {
     let error = ended.expect("server should stop").unwrap_err();
     let is_damage = matches!(error, ServeError::Store(StoreError::Corrupt { .. }));
     assert!(is_damage, "{error}");
-    drop(std::fs::remove_dir_all(data_dir));
 }
 
 #[tokio::test(flavor = "multi_thread")]

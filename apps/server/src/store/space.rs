@@ -178,15 +178,14 @@ mod tests {
 
     #[test]
     fn deleted_reserve_does_not_mean_disk_full() {
-        let dir = std::env::temp_dir().join(format!("little-raft-reserve-{}", std::process::id()));
-        fs::create_dir_all(&dir).expect("temp dir should be writable");
+        let dir = tempfile::tempdir().expect("temp dir should be writable");
+        let dir = dir.path();
         let space = Space::with_reserve(&dir.join("store"));
         fs::remove_file(dir.join("reserve")).expect("reserve should exist");
         let has = space.has_for_write(1);
         let is_full = space.is_full(0);
         space.maintain_reserve();
         let is_back = dir.join("reserve").exists();
-        drop(fs::remove_dir_all(&dir));
         assert!(has && !is_full && is_back, "{has} {is_full} {is_back}");
     }
 }

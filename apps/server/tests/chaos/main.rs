@@ -24,9 +24,11 @@ mod workload;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tempfile::TempDir;
+
 use clients::Clients;
 use cluster::{COUNT, Cluster};
-use common::TestDir;
+use common::temp_dir;
 use journal::Journal;
 use nemesis::Nemesis;
 use random::Random;
@@ -40,7 +42,7 @@ const AFTERWARDS: Duration = Duration::from_secs(240);
 #[test]
 fn five_servers_stay_linearizable_under_faults() {
     let settings = Settings::from_environment();
-    let folder = TestDir::new();
+    let folder = temp_dir();
     let journal = Arc::new(Journal::new());
     let run = run(&settings, &folder, &journal);
     let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
@@ -51,9 +53,8 @@ fn five_servers_stay_linearizable_under_faults() {
     match ended {
         Ok(seen) => println!("{journal}\nseed {}: {seen}", settings.seed),
         Err(reason) => {
-            let kept = folder.0.clone();
+            let kept = folder.keep();
             let command = settings.command();
-            std::mem::forget(folder);
             panic!(
                 "injected faults:\n{journal}\n{reason}\n\nserver logs: {}\nto reproduce: \
                  {command}\n",
@@ -65,14 +66,15 @@ fn five_servers_stay_linearizable_under_faults() {
 
 async fn run(
     settings: &Settings,
-    folder: &TestDir,
+    folder: &TempDir,
     journal: &Arc<Journal>,
 ) -> Result<String, String> {
     let mut random = Random::new(settings.seed);
     let witness = random
         .chance(500)
         .then(|| random.below(COUNT as u64) as usize);
-    let cluster = Cluster::start(&folder.0, Arc::clone(journal), random.branch(), witness).await;
+    let cluster =
+        Cluster::start(folder.path(), Arc::clone(journal), random.branch(), witness).await;
     if let Some(place) = witness {
         journal.note(format!("{} is a witness", cluster.name(place)));
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use littleraft_history::{Call, Operation, check};
 
 use crate::cluster::{COUNT, Cluster};
-use crate::common::TestDir;
+use crate::common::temp_dir;
 use crate::journal::Journal;
 use crate::link::LinkState;
 use crate::random::Random;
@@ -27,9 +27,9 @@ fn stale_read_is_detected() {
 }
 
 async fn scenario() {
-    let folder = TestDir::new();
+    let folder = temp_dir();
     let journal = Arc::new(Journal::new());
-    let cluster = Cluster::start(&folder.0, Arc::clone(&journal), Random::new(0), None).await;
+    let cluster = Cluster::start(folder.path(), Arc::clone(&journal), Random::new(0), None).await;
     let leader = cluster
         .leader()
         .await

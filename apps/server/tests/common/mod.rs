@@ -18,8 +18,9 @@ use std::time::Duration;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_launcher::client::Client;
 use littleraft_launcher::{MemberFlags, Process};
-pub use littleraft_launcher::{TestDir, free_port, free_url};
+pub use littleraft_launcher::{free_port, free_url};
 use littleraft_test_support::eventually_async;
+use tempfile::TempDir;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -38,6 +39,11 @@ pub const TWO_AND_A_WITNESS: &[&[&str]] = &[
     &["--initial-witnesses", "m2"],
     &["--initial-witnesses", "m2", "--witness"],
 ];
+
+/// Creates a temporary directory that is deleted on drop.
+pub fn temp_dir() -> TempDir {
+    TempDir::new().expect("temp dir should be writable")
+}
 
 /// Sets a long election timeout, so that a busy host does not cause elections.
 pub async fn disable_elections(group: impl IntoIterator<Item = Client>) {
@@ -104,7 +110,7 @@ fn with_default<'a>(flags: &[&'a str], [name, value]: [&'a str; 2]) -> Vec<&'a s
 pub struct Server {
     process: Process,
     pub client_url: String,
-    pub folder: TestDir,
+    pub folder: TempDir,
 }
 
 impl Deref for Server {
@@ -167,12 +173,12 @@ impl Server {
     }
 
     /// Starts a Little Raft server with only the given arguments.
-    pub fn ours_exactly(args: Vec<String>, client_url: String, folder: TestDir) -> Self {
+    pub fn ours_exactly(args: Vec<String>, client_url: String, folder: TempDir) -> Self {
         Self::launch(Path::new(PROGRAM), args, client_url, folder)
     }
 
-    fn launch(program: &Path, args: Vec<String>, client_url: String, folder: TestDir) -> Self {
-        let mut process = Process::new(program, args, Some(folder.0.join("log")));
+    fn launch(program: &Path, args: Vec<String>, client_url: String, folder: TempDir) -> Self {
+        let mut process = Process::new(program, args, Some(folder.path().join("log")));
         process.start();
         Self {
             process,
@@ -199,14 +205,14 @@ impl Server {
 
     /// Runs `program` with the arguments in `first`, followed by the flags of a member.
     pub fn start_member(program: &Path, first: &[&str], peer_url: &str, cluster: &str) -> Self {
-        let folder = TestDir::new();
+        let folder = temp_dir();
         let client_url = url(first, ["--cert-file", "--auto-tls"]);
         let flags = MemberFlags {
             client_url: &client_url,
             listen_peer_url: peer_url,
             advertise_peer_url: peer_url,
             initial_cluster: cluster,
-            data_dir: &folder.0.join("data"),
+            data_dir: &folder.path().join("data"),
         };
         Self::launch(program, flags.after(first), client_url, folder)
     }

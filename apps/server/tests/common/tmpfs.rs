@@ -6,19 +6,20 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use littleraft_test_support::skipped;
+use tempfile::TempDir;
 
-use crate::common::TestDir;
+use crate::common::temp_dir;
 
 /// A small tmpfs. Mounting it requires privileges.
 pub struct Disk {
     pub path: PathBuf,
-    _folder: Option<TestDir>,
+    _folder: Option<TempDir>,
 }
 
 impl Disk {
     pub fn mount(options: &str) -> Option<Self> {
-        let folder = TestDir::new();
-        let path = folder.0.join("disk");
+        let folder = temp_dir();
+        let path = folder.path().join("disk");
         let mut disk = Self::at(&path, options)?;
         disk._folder = Some(folder);
         Some(disk)

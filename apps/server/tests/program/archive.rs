@@ -9,10 +9,11 @@ use std::time::SystemTime;
 use littleraft_archive::time::Utc;
 use littleraft_test_support::until;
 use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
 
 use crate::accounts::{Accounts, ROOT};
 use crate::backup::{identity, logged, remove_data};
-use crate::common::{PROGRAM, Server, TestDir, free_port, http};
+use crate::common::{PROGRAM, Server, free_port, http, temp_dir};
 use crate::ctl::{after, revision, soon};
 use crate::page::frames;
 
@@ -22,14 +23,14 @@ const BUMP: i64 = 1_000_000_000;
 struct Archive {
     url: String,
     key: String,
-    _folder: TestDir,
+    _folder: TempDir,
 }
 
 impl Archive {
     fn new() -> Self {
-        let folder = TestDir::new();
+        let folder = temp_dir();
         let [url, key] =
-            ["store/archive", "key"].map(|name| folder.0.join(name).display().to_string());
+            ["store/archive", "key"].map(|name| folder.path().join(name).display().to_string());
         fs::write(&key, "0123456789abcdef0123456789abcdef\n").expect("write should succeed");
         Self {
             url,
@@ -423,17 +424,17 @@ fn interrupt_removes_the_temporary_directory() {
         &["snapshot", "restore", "s3://bucket"],
         &["snapshot", "restore", "s3://bucket", "--dry-run"],
     ] {
-        let folder = TestDir::new();
+        let folder = temp_dir();
         let mut command = Command::new(PROGRAM);
-        command.args(args).current_dir(&folder.0).env_clear();
+        command.args(args).current_dir(folder.path()).env_clear();
         command
-            .env("TMPDIR", &folder.0)
+            .env("TMPDIR", folder.path())
             .env("AWS_ENDPOINT_URL", &endpoint);
         let mut child = command
             .env("AWS_SKIP_SIGNATURE", "true")
             .spawn()
             .expect("spawn");
-        let files = || fs::read_dir(&folder.0).expect("list").count();
+        let files = || fs::read_dir(folder.path()).expect("list").count();
         until("the temporary directory", || files() > 0);
         kill_process(Pid::from_child(&child), Signal::INT).expect("signal");
         let status = child.wait().expect("wait");
@@ -451,17 +452,17 @@ fn hangup_removes_the_temporary_directory_unless_it_is_ignored() {
         ("--default-signal=HUP", false),
         ("--ignore-signal=HUP", true),
     ] {
-        let folder = TestDir::new();
+        let folder = temp_dir();
         let mut child = Command::new("/usr/bin/env")
             .args([disposition, PROGRAM])
             .args(["archive", "get", "key", "--archive-url=s3://bucket"])
             .env_clear()
-            .env("TMPDIR", &folder.0)
+            .env("TMPDIR", folder.path())
             .env("AWS_ENDPOINT_URL", &endpoint)
             .env("AWS_SKIP_SIGNATURE", "true")
             .spawn()
             .expect("spawn");
-        let files = || fs::read_dir(&folder.0).expect("list").count();
+        let files = || fs::read_dir(folder.path()).expect("list").count();
         until("the temporary directory", || files() > 0);
         let pid = Pid::from_child(&child);
         kill_process(pid, Signal::HUP).expect("signal");
@@ -513,8 +514,8 @@ fn deletions_fall_back_to_an_older_snapshot() {
 
 #[test]
 fn archive_does_not_contain_token_signing_key() {
-    let folder = TestDir::new();
-    let url = folder.0.join("archive").display().to_string();
+    let folder = temp_dir();
+    let url = folder.path().join("archive").display().to_string();
     let mut server = Server::ours_with(&["--archive-url", &url, "--archive-max-lag=100ms"]);
     let has_published = || server.logged().contains("published this member's name");
     until("the member's key to be in the log", has_published);
@@ -527,10 +528,10 @@ fn archive_does_not_contain_token_signing_key() {
     server.stop();
 
     let mut unpacked = Vec::new();
-    unpack(&folder.0, &mut unpacked);
+    unpack(folder.path(), &mut unpacked);
     let has = |bytes: &[u8]| unpacked.windows(bytes.len()).any(|window| window == bytes);
     let pem =
-        fs::read_to_string(server.folder.0.join("data/token.key")).expect("path should exist");
+        fs::read_to_string(server.folder.path().join("data/token.key")).expect("path should exist");
     let key = rcgen::KeyPair::from_pem(&pem).expect("key should parse");
     // In PKCS #8, the Ed25519 private key starts at offset 16.
     let secret = &key.serialized_der()[16..48];

@@ -8,9 +8,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use littleraft_test_support::until;
+use tempfile::TempDir;
 
 use crate::common::timeouts::{BOUND, ended};
-use crate::common::{PROGRAM, Server, TestDir, free_url};
+use crate::common::{PROGRAM, Server, free_url, temp_dir};
 use crate::ctl::{after, ctl, members, revision, soon, text};
 use crate::terminal::terminal;
 
@@ -86,8 +87,8 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     }
     soon(&urls[0], &["get", "key29"]);
     let saved_at = revision(&urls[0]);
-    let folder = TestDir::new();
-    let file = folder.0.join("copy").display().to_string();
+    let folder = temp_dir();
+    let file = folder.path().join("copy").display().to_string();
     let saved = soon(&urls[0], &["snapshot", "save", &file]);
     assert_eq!(saved, format!("Snapshot saved at {file}\n"));
     assert!(shown_in_terminal(&["snapshot", "status", &file]).contains("checking"));
@@ -136,11 +137,11 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     assert_eq!(code, Some(1), "the restored server should have no quorum");
 
     // The other servers are restored from the same file.
-    let kept = TestDir::new();
+    let kept = temp_dir();
     for server in &mut three[1..] {
         server.kill();
     }
-    fs::rename(three[2].flag("--data-dir"), kept.0.join("data")).expect("rename should succeed");
+    fs::rename(three[2].flag("--data-dir"), kept.path().join("data")).expect("rename should succeed");
     remove_data(&three[1]);
     for server in &mut three[1..] {
         let (code, again, error) = restore(&file, server);
@@ -189,7 +190,7 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     // serving requests.
     three[2].kill();
     remove_data(&three[2]);
-    fs::rename(kept.0.join("data"), three[2].flag("--data-dir"))
+    fs::rename(kept.path().join("data"), three[2].flag("--data-dir"))
         .expect("directory should be moved back");
     let before = three[2].logged().len();
     three[2].restart();
@@ -214,11 +215,11 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
 
 /// Writes one key, takes a backup and kills the server. Returns the server and the backup's
 /// directory and path.
-fn saved() -> (Server, TestDir, String) {
+fn saved() -> (Server, TempDir, String) {
     let mut one = Server::ours_with(&["--name", "default"]);
     soon(&one.client_url, &["put", "key", "value"]);
-    let folder = TestDir::new();
-    let file = folder.0.join("copy").display().to_string();
+    let folder = temp_dir();
+    let file = folder.path().join("copy").display().to_string();
     soon(&one.client_url, &["snapshot", "save", &file]);
     one.kill();
     (one, folder, file)
@@ -283,12 +284,12 @@ fn truncated_or_corrupt_backup_is_rejected() {
     for n in 0..20 {
         soon(&one.client_url, &["put", &format!("key{n}"), "value"]);
     }
-    let folder = TestDir::new();
-    let file = folder.0.join("copy").display().to_string();
+    let folder = temp_dir();
+    let file = folder.path().join("copy").display().to_string();
     soon(&one.client_url, &["snapshot", "save", &file]);
     let sound = fs::read(&file).expect("path should exist");
     assert_eq!(sound.len() % 512, 32);
-    let data_dir = folder.0.join("new").display().to_string();
+    let data_dir = folder.path().join("new").display().to_string();
     let rejected = |bytes: &[u8], what: &str| {
         fs::write(&file, bytes).expect("write should succeed");
         let restore = ["snapshot", "restore", &file, "--data-dir", &data_dir];
@@ -307,7 +308,7 @@ fn truncated_or_corrupt_backup_is_rejected() {
         other[at] ^= 4;
         rejected(&other, "SHA-256 checksum mismatch");
     }
-    let nowhere = folder.0.join("nowhere").display().to_string();
+    let nowhere = folder.path().join("nowhere").display().to_string();
     let (code, _, error) = logged(&["snapshot", "status", &nowhere]);
     assert_eq!(code, Some(1), "{error}");
     let (code, _, _) = logged(&[

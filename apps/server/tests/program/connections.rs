@@ -61,7 +61,7 @@ fn incomplete_requests_block_neither_replica_nor_clients() {
         for number in 0..30 {
             put(&mut kv, format!("key{number}")).await;
         }
-        let segments = fs::read_dir(server.folder.0.join("data")).expect("path should exist");
+        let segments = fs::read_dir(server.folder.path().join("data")).expect("path should exist");
         let names = segments.map(|entry| entry.expect("path should be readable").file_name());
         let segments = names.filter(|name| name.to_string_lossy().ends_with(".wal"));
         assert!(segments.count() > 2, "the log should have grown");

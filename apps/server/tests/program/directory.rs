@@ -84,7 +84,7 @@ fn low_open_file_limit_is_not_blamed_on_disk_or_port() {
 #[test]
 fn etcd_data_directory_is_left_untouched() {
     let kept = SeededServer::killed();
-    let etcds = kept.0.folder.0.join("etcds");
+    let etcds = kept.0.folder.path().join("etcds");
     fs::create_dir_all(etcds.join("member/snap")).expect("directory should be created");
     let rejected = kept.refused_with(&[("--data-dir", &etcds.display().to_string())]);
     rejected.with(1, &["contains etcd data", "use another --data-dir"]);
@@ -96,7 +96,7 @@ fn etcd_data_directory_is_left_untouched() {
 fn permission_error_includes_path_and_hint() {
     let mut kept = SeededServer::killed();
     let data = kept.data();
-    let closed = kept.0.folder.0.join("closed");
+    let closed = kept.0.folder.path().join("closed");
     fs::create_dir(&closed).expect("directory should be created");
     let parts = [
         (data.join("state/store.redb"), 0o400, &data),

@@ -15,8 +15,9 @@ use littleraft_server::backup::{Backup, BackupArgs};
 use littleraft_server::command::EnableAuth;
 use littleraft_server::command::command::Kind;
 use littleraft_server::store::{Record, Revision, SnapshotReader, Store, encode};
+use tempfile::TempDir;
 
-use crate::common::TestDir;
+use crate::common::temp_dir;
 
 const PAGE_BYTES: usize = 4096;
 const HASH_BYTES: usize = 32;
@@ -84,8 +85,8 @@ fn store(keys: usize, value_bytes: usize) -> Vec<u8> {
 }
 
 /// Writes a store in etcd's snapshot format.
-fn etcds(folder: &TestDir, mut store: &[u8]) -> (File, usize) {
-    let path = folder.0.join("etcds");
+fn etcds(folder: &TempDir, mut store: &[u8]) -> (File, usize) {
+    let path = folder.path().join("etcds");
     let mut options = File::options();
     let options = options.read(true).write(true).create(true).truncate(true);
     let mut file = options.open(path).expect("file should be created");
@@ -103,7 +104,7 @@ fn read(file: &File, bytes: usize) -> io::Result<(Snapshot, Vec<(Revision, Recor
 /// The store must span more than 100 pages, so that the B+tree has two levels of branch pages.
 #[test]
 fn store_round_trips_through_etcd_format() {
-    let folder = TestDir::new();
+    let folder = temp_dir();
     for (keys, value_bytes) in [(3, 10), (200, 3000), (5, 100_000)] {
         let store = store(keys, value_bytes);
         let (file, bytes) = etcds(&folder, &store);
@@ -139,10 +140,10 @@ fn store_round_trips_through_etcd_format() {
 
 #[test]
 fn corrupt_etcd_snapshot_is_rejected() {
-    let folder = TestDir::new();
+    let folder = temp_dir();
     let (file, bytes) = etcds(&folder, &store(5, 10));
     let mut args = BackupArgs {
-        file: folder.0.join("etcds"),
+        file: folder.path().join("etcds"),
         skip_hash_check: false,
     };
     let rejected = |args: &BackupArgs, why: &str| {
@@ -179,7 +180,7 @@ fn corrupt_etcd_snapshot_is_rejected() {
 /// cycles.
 #[test]
 fn corrupt_etcd_snapshot_never_panics() {
-    let folder = TestDir::new();
+    let folder = temp_dir();
     let (file, bytes) = etcds(&folder, &store(40, 60));
     let bytes = bytes - HASH_BYTES;
     let mut sound = vec![0; bytes];

@@ -20,7 +20,7 @@ use serde_json::Value;
 use crate::accounts::{Accounts, ROOT};
 use crate::common::timeouts::{self, block_on};
 use crate::common::watches::Watches;
-use crate::common::{PROGRAM, Server, TestDir};
+use crate::common::{PROGRAM, Server, temp_dir};
 use crate::ctl::{self, after, ctl, soon, text};
 
 /// The revision at which the scenario compacts.
@@ -31,8 +31,8 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD").map(PathBuf::from) else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
-    let folder = TestDir::new();
-    let file = |name: &str| folder.0.join(name).display().to_string();
+    let folder = temp_dir();
+    let file = |name: &str| folder.path().join(name).display().to_string();
     let named = ["--name", "default"];
 
     let first = Server::etcd_with(&etcd, &named);

@@ -9,7 +9,7 @@ use std::path::Path;
 use littleraft_test_support::{Authority, until};
 use time::{Duration, OffsetDateTime};
 
-use crate::common::{Server, TestDir, free_port};
+use crate::common::{Server, free_port, temp_dir};
 use crate::ctl::after;
 
 const METRIC: &str = "little_raft_certificate_expiry_timestamp_seconds{";
@@ -52,12 +52,12 @@ fn ends(address: &str) -> BTreeMap<String, Vec<i64>> {
 
 #[test]
 fn expiry_metric_covers_all_certificates_and_tracks_files() {
-    let folder = TestDir::new();
-    let authority = Authority::new(&folder.0);
+    let folder = temp_dir();
+    let authority = Authority::new(folder.path());
     let [own, peer, dialer] = [("own", 2081), ("peer", 2082), ("dialer", 2083)]
         .map(|(name, year)| authority.issue_until(name, year));
     let ca = authority.certificate();
-    let two = folder.0.join("two.pem");
+    let two = folder.path().join("two.pem");
     let both = [&ca, &authority.issue_until("other", 2084).certificate];
     let both = both.map(|file| fs::read_to_string(file).expect("path should exist"));
     fs::write(&two, both.concat()).expect("path should be writable");
@@ -102,9 +102,9 @@ fn witness_reports_expiry_of_generated_certificates() {
 
 #[test]
 fn certificate_expiring_within_30_days_is_logged() {
-    let folder = TestDir::new();
+    let folder = temp_dir();
     let end = OffsetDateTime::now_utc() + Duration::days(29);
-    let own = Authority::new(&folder.0).issue_with("own", |params| params.not_after = end);
+    let own = Authority::new(folder.path()).issue_with("own", |params| params.not_after = end);
     let file = name(&own.certificate);
     let server = Server::ours_with(&["--cert-file", file, "--key-file", name(&own.key)]);
     let warning = format!("\"CN=own\" in {file} expires at {}", end.date());

@@ -40,7 +40,7 @@ pub fn strace(server: &Server, args: &[&str]) -> Option<Child> {
     let mut strace = Command::new("strace")
         .args(args)
         .arg("-o")
-        .arg(server.folder.0.join("trace"))
+        .arg(server.folder.path().join("trace"))
         .args(["-p", &server.pid().to_string()])
         .stderr(Stdio::piped())
         .spawn()
@@ -58,7 +58,7 @@ pub fn strace(server: &Server, args: &[&str]) -> Option<Child> {
 }
 
 fn traces(server: &Server) -> Vec<String> {
-    let files = fs::read_dir(&server.folder.0).expect("path should exist");
+    let files = fs::read_dir(server.folder.path()).expect("path should exist");
     let paths = files.map(|file| file.expect("path should be readable").path());
     let is_trace = |path: &PathBuf| path.file_stem() == Some("trace".as_ref());
     let read = |path: PathBuf| fs::read_to_string(path).expect("file should be readable");

@@ -24,7 +24,7 @@ use tonic::transport::Channel;
 
 use crate::common::hostile::*;
 use crate::common::timeouts::{BOUND, block_on};
-use crate::common::{Server, TIMEOUT, TestDir, free_port, http, when_available};
+use crate::common::{Server, TIMEOUT, free_port, http, temp_dir, when_available};
 
 /// Returns the number of the server's threads (`task`) or open files (`fd`).
 fn count(server: &Server, what: &str) -> usize {
@@ -208,8 +208,8 @@ fn unauthenticated_bursts_of_tiny_frames_use_little_memory() {
 
 #[test]
 fn rejected_handshakes_do_not_flood_the_log() {
-    let folder = TestDir::new();
-    let own = Authority::new(&folder.0).issue("server");
+    let folder = temp_dir();
+    let own = Authority::new(folder.path()).issue("server");
     let [certificate, key] = [own.certificate, own.key].map(|path| path.display().to_string());
     let server = Server::ours_with(&["--cert-file", &certificate, "--key-file", &key]);
     let address = server.client_url.trim_start_matches("https://");

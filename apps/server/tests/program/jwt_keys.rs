@@ -3,28 +3,32 @@
 use std::process::Command;
 
 use littleraft_test_support::skipped;
+use tempfile::TempDir;
 
 use crate::accounts::{Accounts, ROOT};
-use crate::common::{Server, TestDir, free_url};
+use crate::common::{Server, free_url, temp_dir};
 use crate::ctl::{ctl, soon};
 use crate::transcript::CHEAP_PASSWORDS;
 
 /// Runs `openssl` in `dir`, and returns whether it succeeded.
-fn openssl(dir: &TestDir, args: &str) -> bool {
+fn openssl(dir: &TempDir, args: &str) -> bool {
     let mut command = Command::new("openssl");
-    let output = command.current_dir(&dir.0).args(args.split(' ')).output();
+    let output = command
+        .current_dir(dir.path())
+        .args(args.split(' '))
+        .output();
     output.is_ok_and(|output| output.status.success())
 }
 
 /// Checks that the key that `generate` writes is accepted for `method`, with and without its public
 /// key, and is rejected for `other_method`.
 fn check_key(generate: &str, method: &str, other_method: &str) {
-    let dir = TestDir::new();
+    let dir = temp_dir();
     if !openssl(&dir, generate) {
         return skipped("OpenSSL 3 is not installed");
     }
     assert!(openssl(&dir, "pkey -in private -pubout -out public"));
-    let dir = dir.0.display();
+    let dir = dir.path().display();
     let flag = |method| format!("--auth-token=jwt,sign-method={method},priv-key={dir}/private");
     for public in [String::new(), format!(",pub-key={dir}/public")] {
         let valid = flag(method) + &public;

@@ -10,7 +10,7 @@ use littleraft_test_support::until;
 use tonic::Code;
 
 use crate::common::timeouts::{BOUND, block_on};
-use crate::common::{Server, TWO_AND_A_WITNESS, TestDir, http};
+use crate::common::{Server, TWO_AND_A_WITNESS, http, temp_dir};
 use crate::ctl::{soon, text};
 
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(100);
@@ -53,13 +53,13 @@ fn stopped_with_compacted_logs() -> Vec<Server> {
 fn member_without_a_store_waits_for_its_peers() {
     let mut three = stopped_with_compacted_logs();
     fs::remove_file(data(&three[1]).join("state/store.redb")).expect("store should exist");
-    let dir = TestDir::new();
-    let socket = dir.0.join("notify");
+    let dir = temp_dir();
+    let socket = dir.path().join("notify");
     let systemd = UnixDatagram::bind(&socket).expect("socket should be bound");
     systemd
         .set_read_timeout(Some(BOUND))
         .expect("timeout should be set");
-    let log = fs::File::create(dir.0.join("log")).expect("log should be created");
+    let log = fs::File::create(dir.path().join("log")).expect("log should be created");
     three[1].start_with(|command| command.env("NOTIFY_SOCKET", socket).stderr(log));
     until("readiness", || {
         let mut message = [0; 100];
@@ -100,7 +100,7 @@ fn member_without_a_store_waits_for_its_peers() {
         soon(url, &["get", "key", "--print-value-only"]).trim(),
         "value"
     );
-    let log = fs::read_to_string(dir.0.join("log")).expect("log should be readable");
+    let log = fs::read_to_string(dir.path().join("log")).expect("log should be readable");
     assert!(
         log.contains("no member has replied") && log.contains("attempts a repair"),
         "{log}"

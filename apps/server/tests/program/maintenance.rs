@@ -11,7 +11,7 @@ use littleraft_test_support::until;
 use tonic::Code;
 
 use crate::common::timeouts::block_on;
-use crate::common::{Server, TestDir, http};
+use crate::common::{Server, http, temp_dir};
 use crate::ctl::{ctl, soon, text};
 
 impl Server {
@@ -282,8 +282,8 @@ fn alarm_can_be_disarmed_after_space_is_freed() {
 
 #[test]
 fn unix_socket_is_served_after_restart() {
-    let folder = TestDir::new();
-    let url = format!("unix://{}/socket", folder.0.display());
+    let folder = temp_dir();
+    let url = format!("unix://{}/socket", folder.path().display());
     let mut server = Server::ours();
     server.kill();
     server.set_flag("--listen-client-urls", &url);

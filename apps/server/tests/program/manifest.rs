@@ -5,7 +5,7 @@ use littleraft_test_support::until;
 
 use yaml_rust2::{Yaml, YamlLoader};
 
-use crate::common::{Server, TestDir, free_port};
+use crate::common::{Server, free_port, temp_dir};
 use crate::ctl::{ctl, members, soon};
 
 const MANIFEST: &str = "../packaging/kubernetes.yaml";
@@ -24,14 +24,14 @@ impl Network {
     }
 
     fn start_pod(&self, ordinal: usize) -> Server {
-        let volume = TestDir::new();
+        let volume = temp_dir();
         let [client, peer] = &self.0[ordinal];
         let wildcard = |address: &str| format!("0.0.0.0:{}", address.rsplit(':').next().unwrap());
         let localize = |arg: String| {
             let mut arg = arg
                 .replace("$(POD)", &format!("little-raft-{ordinal}"))
                 .replace("$(PEERS)", PEERS)
-                .replace("=/data/", &format!("={}/", volume.0.display()))
+                .replace("=/data/", &format!("={}/", volume.path().display()))
                 .replace("0.0.0.0:2379", &wildcard(client))
                 .replace("0.0.0.0:2380", &wildcard(peer));
             for (pod, [client, peer]) in self.0.iter().enumerate() {

@@ -15,7 +15,7 @@ use littleraft_server::config::ServeArgs;
 use littleraft_test_support::skipped;
 
 use crate::common::timeouts::{self, BOUND, block_on};
-use crate::common::{PROGRAM, Server, TestDir, free_port};
+use crate::common::{PROGRAM, Server, free_port, temp_dir};
 use crate::ctl::{self, soon};
 
 #[test]
@@ -58,8 +58,8 @@ fn etcd_settings_are_accepted_and_ignored_ones_warn_once() {
 
 #[test]
 fn systemd_is_notified_of_startup_readiness_and_shutdown() {
-    let folder = TestDir::new();
-    let path = folder.0.join("notify");
+    let folder = temp_dir();
+    let path = folder.path().join("notify");
     let manager = UnixDatagram::bind(&path).expect("socket should be bound");
     manager
         .set_read_timeout(Some(BOUND))
@@ -141,8 +141,8 @@ fn file_system_without_locks_is_reported() {
     if Command::new("strace").arg("-V").output().is_err() {
         return skipped("strace is not installed");
     }
-    let folder = TestDir::new();
-    let data = folder.0.join("data").display().to_string();
+    let folder = temp_dir();
+    let data = folder.path().join("data").display().to_string();
     let client = free_port();
     let peer = free_port();
     let mut command = Command::new("strace");

@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::common::{Server, TestDir};
+use crate::common::{Server, temp_dir};
 use crate::ctl::{ctl, soon};
 
 /// Returns all files below `dir` that grant any permission to other users.
@@ -24,8 +24,8 @@ fn open_files(dir: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn data_files_are_private_to_their_owner() {
-    let folder = TestDir::new();
-    let path = |name: &str| folder.0.join(name).display().to_string();
+    let folder = temp_dir();
+    let path = |name: &str| folder.path().join(name).display().to_string();
     for dir in ["data/state", "restored"] {
         fs::create_dir_all(path(dir)).expect("path should be writable");
     }
@@ -50,5 +50,5 @@ fn data_files_are_private_to_their_owner() {
     let into = format!("--data-dir={}", path("restored"));
     let restored = ctl(&["snapshot", "restore", &path("backup"), &into]);
     assert!(restored.status.success(), "{restored:?}");
-    assert_eq!(open_files(&folder.0), [] as [PathBuf; 0]);
+    assert_eq!(open_files(folder.path()), [] as [PathBuf; 0]);
 }

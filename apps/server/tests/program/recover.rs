@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use littleraft_test_support::until;
 
-use crate::common::{Server, TestDir, free_url};
+use crate::common::{Server, free_url, temp_dir};
 use crate::ctl::{after, ctl, members, revision, soon, text};
 
 fn recover(dir: &str, word: &[&str]) -> (Option<i32>, String, String) {
@@ -206,8 +206,8 @@ fn cluster_recovers_from_its_last_member() {
 
 #[test]
 fn unrecoverable_directory_is_reported() {
-    let folder = TestDir::new();
-    let nowhere = folder.0.join("nowhere");
+    let folder = temp_dir();
+    let nowhere = folder.path().join("nowhere");
     let (code, out, error) = recover(&nowhere.display().to_string(), CONFIRM);
     let logged = format!("{} contains no replica data; ", nowhere.display());
     assert!(error.contains(&logged), "{error}");

@@ -14,12 +14,13 @@ use littleraft_api::health::HealthCheckRequest;
 use littleraft_api::health::health_check_response::ServingStatus;
 use littleraft_api::health::health_client::HealthClient;
 use littleraft_test_support::until;
+use tempfile::TempDir;
 
 use crate::accounts::Accounts;
 use crate::cluster::leader;
 use crate::common::timeouts::{block_on, poll};
 use crate::common::{
-    Server, TIMEOUT, TestDir, disable_elections, free_port, free_url, http, try_http,
+    Server, TIMEOUT, disable_elections, free_port, free_url, http, temp_dir, try_http,
     when_available,
 };
 use crate::ctl::{ctl, members, soon, text};
@@ -45,12 +46,13 @@ fn peer_url(server: &Server) -> String {
 }
 
 /// Kills the server and removes its data directory and its member file. Returns their new location.
-fn detach_volume(server: &mut Server) -> TestDir {
+fn detach_volume(server: &mut Server) -> TempDir {
     server.kill();
-    let volume = TestDir::new();
-    fs::rename(data(server), volume.0.join("data")).expect("directory should exist");
+    let volume = temp_dir();
+    fs::rename(data(server), volume.path().join("data")).expect("directory should exist");
     if member_file(server).exists() {
-        fs::rename(member_file(server), volume.0.join("data.member")).expect("file should exist");
+        fs::rename(member_file(server), volume.path().join("data.member"))
+            .expect("file should exist");
     }
     volume
 }
@@ -58,7 +60,7 @@ fn detach_volume(server: &mut Server) -> TestDir {
 /// Removes everything from the data directory of a stopped server, except its store.
 fn remove_log(server: &Server) {
     let state = data(server).join("state");
-    let aside = server.folder.0.join("state");
+    let aside = server.folder.path().join("state");
     fs::rename(&state, &aside).expect("directory should exist");
     fs::remove_dir_all(data(server)).expect("directory should exist");
     fs::create_dir(data(server)).expect("directory should be created");
@@ -73,10 +75,10 @@ fn restart_until_logged(server: &mut Server, message: &str) {
 }
 
 /// Replaces the volume of the server with `volume`, and restarts the server.
-fn attach_volume(server: &mut Server, volume: &TestDir) {
+fn attach_volume(server: &mut Server, volume: &TempDir) {
     detach_volume(server);
-    fs::rename(volume.0.join("data"), data(server)).expect("directory should exist");
-    fs::rename(volume.0.join("data.member"), member_file(server)).expect("file should exist");
+    fs::rename(volume.path().join("data"), data(server)).expect("directory should exist");
+    fs::rename(volume.path().join("data.member"), member_file(server)).expect("file should exist");
     server.restart();
 }
 
@@ -155,8 +157,8 @@ fn grown() -> Vec<Server> {
 }
 
 /// Saves a backup of a cluster in `dir`, and then destroys the cluster. Returns the backup's path.
-fn back_up_and_destroy(servers: &mut [Server], dir: &TestDir) -> String {
-    let backup = dir.0.join("backup").display().to_string();
+fn back_up_and_destroy(servers: &mut [Server], dir: &TempDir) -> String {
+    let backup = dir.path().join("backup").display().to_string();
     soon(&servers[0].client_url, &["snapshot", "save", &backup]);
     for server in servers {
         detach_volume(server);
@@ -182,7 +184,7 @@ fn restore(server: &mut Server, backup: &str) {
 /// Returns a cluster that was restored from a backup.
 fn restored() -> Vec<Server> {
     let mut three = three();
-    let dir = TestDir::new();
+    let dir = temp_dir();
     let backup = back_up_and_destroy(&mut three, &dir);
     for server in &mut three {
         restore(server, &backup);
@@ -436,7 +438,7 @@ fn single_member_that_lost_its_log_is_restored_from_its_store() {
     assert_eq!(exit_code(&mut single), NEEDS_OPERATOR);
 
     let volume = detach_volume(&mut single);
-    let store = volume.0.join("data/state/store.redb");
+    let store = volume.path().join("data/state/store.redb");
     let store = store.display().to_string();
     let dir = single.flag("--data-dir");
     let url = format!("--initial-advertise-peer-urls={}", peer_url(&single));
@@ -522,7 +524,7 @@ fn requests_on_a_member_that_cannot_join_fail() {
 #[test]
 fn restore_that_waits_for_a_lost_host_names_the_remedy() {
     let mut three = three();
-    let dir = TestDir::new();
+    let dir = temp_dir();
     let backup = back_up_and_destroy(&mut three, &dir);
     let two = &mut three[..2];
     for server in &mut *two {

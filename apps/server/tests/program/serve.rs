@@ -16,7 +16,7 @@ use prost::Message;
 use tonic::Code;
 
 use crate::common::timeouts::{block_on, output};
-use crate::common::{PROGRAM, Server, TestDir, free_port, free_url, http};
+use crate::common::{PROGRAM, Server, free_port, free_url, http, temp_dir};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -52,7 +52,7 @@ fn put(key: &str, bytes: usize) -> PutRequest {
 
 impl Server {
     fn data_dir(&self) -> String {
-        self.folder.0.join("data").display().to_string()
+        self.folder.path().join("data").display().to_string()
     }
 
     fn terminate(&mut self) -> Option<i32> {
@@ -66,8 +66,8 @@ fn port_in_use_and_locked_directory_are_rejected() {
     let server = Server::ours();
     // The server opens its port before it locks its directory.
     crate::ctl::soon(&server.client_url, &["get", "key"]);
-    let folder = TestDir::new();
-    let fresh = folder.0.join("data").display().to_string();
+    let folder = temp_dir();
+    let fresh = folder.path().join("data").display().to_string();
     let args = [
         "serve",
         "--data-dir",
@@ -77,7 +77,7 @@ fn port_in_use_and_locked_directory_are_rejected() {
     ];
     fails(&args, 1, "Address already in use");
     assert!(
-        !folder.0.join("data").exists(),
+        !folder.path().join("data").exists(),
         "the directory should not exist"
     );
     let client = free_url();
@@ -111,8 +111,8 @@ fn bad_usage_exits_with_2() {
         2,
         "no entry for --name \"a\"",
     );
-    let folder = TestDir::new();
-    let file = folder.0.join("settings.yml").display().to_string();
+    let folder = temp_dir();
+    let file = folder.path().join("settings.yml").display().to_string();
     let ignored = ["--initial-cluster", "b=http://h:1"];
     let args = [&["serve", "--config-file", &file][..], &ignored].concat();
     for (text, reason) in [
@@ -131,8 +131,8 @@ fn bad_usage_exits_with_2() {
 
 #[test]
 fn unwritable_directory_is_reported() {
-    let folder = TestDir::new();
-    let file = folder.0.join("file");
+    let folder = temp_dir();
+    let file = folder.path().join("file");
     std::fs::write(&file, "in the way").expect("file should be writable");
     let client = free_url();
     let inside = file.join("data").display().to_string();
@@ -222,7 +222,7 @@ fn corrupt_store_exits_with_3() {
             .expect("put should succeed")
     });
     assert_eq!(server.terminate(), Some(0));
-    let path = server.folder.0.join("data/state/store.redb");
+    let path = server.folder.path().join("data/state/store.redb");
     let whole = std::fs::read(&path).expect("store should be readable");
     let mut stored = whole.clone();
     let needle = [b'x'; 100];

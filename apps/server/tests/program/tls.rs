@@ -13,7 +13,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::accounts::{Accounts, ROOT};
-use crate::common::{Server, TestDir, free_port, free_url};
+use crate::common::{Server, free_port, free_url, temp_dir};
 use crate::ctl::{ctl, soon, text};
 
 fn name(path: &Path) -> &str {
@@ -55,9 +55,9 @@ fn serves(server: &Server, authority: &Authority, client: &Issued) {
 
 #[test]
 fn invalid_client_certificates_are_rejected_with_a_reason() {
-    let folder = TestDir::new();
-    let authority = Authority::new(&folder.0.join("ours"));
-    let foreign = Authority::new(&folder.0.join("theirs"));
+    let folder = temp_dir();
+    let authority = Authority::new(&folder.path().join("ours"));
+    let foreign = Authority::new(&folder.path().join("theirs"));
     let server = server(&authority.issue("server"), &authority);
     // An idle connection must not block other handshakes.
     let address = server.client_url.trim_start_matches("https://");
@@ -95,9 +95,9 @@ fn invalid_client_certificates_are_rejected_with_a_reason() {
 
 #[test]
 fn client_explains_why_server_is_untrusted() {
-    let folder = TestDir::new();
-    let authority = Authority::new(&folder.0.join("ours"));
-    let foreign = Authority::new(&folder.0.join("theirs"));
+    let folder = temp_dir();
+    let authority = Authority::new(&folder.path().join("ours"));
+    let foreign = Authority::new(&folder.path().join("theirs"));
     let client = authority.issue("client");
     let own = authority.issue("server");
     let server = server(&own, &authority);
@@ -124,12 +124,12 @@ fn client_explains_why_server_is_untrusted() {
 
 #[test]
 fn replaced_certificates_apply_to_new_connections() {
-    let folder = TestDir::new();
-    let before = Authority::new(&folder.0.join("before"));
+    let folder = temp_dir();
+    let before = Authority::new(&folder.path().join("before"));
     let own = before.issue("server");
     let server = server(&own, &before);
     serves(&server, &before, &before.issue("client"));
-    let after = Authority::new(&folder.0.join("after"));
+    let after = Authority::new(&folder.path().join("after"));
     let new = after.issue("server");
     for (new, old) in [
         (&new.certificate, &own.certificate),
@@ -144,8 +144,8 @@ fn replaced_certificates_apply_to_new_connections() {
 
 #[test]
 fn revoked_certificate_is_rejected() {
-    let folder = TestDir::new();
-    let authority = Authority::new(&folder.0.join("ours"));
+    let folder = temp_dir();
+    let authority = Authority::new(&folder.path().join("ours"));
     let [ann, eve] = ["ann", "eve"].map(|name| authority.issue(name));
     let list = authority.revoke(&[]);
     let own = authority.issue("server");
@@ -173,7 +173,7 @@ fn revoked_certificate_is_rejected() {
 #[test]
 fn auto_tls_certificate_can_be_trusted_by_clients() {
     let server = Server::ours_with(&["--auto-tls"]);
-    let made = server.folder.0.join("data/fixtures/client/cert.pem");
+    let made = server.folder.path().join("data/fixtures/client/cert.pem");
     let with = |flags: &[&str]| {
         let endpoints = ["--endpoints", &server.client_url];
         ctl(&[&endpoints[..], flags, &["put", "key", "x"]].concat())
@@ -192,8 +192,8 @@ fn auto_tls_certificate_can_be_trusted_by_clients() {
 #[test]
 fn one_port_serves_both_tls_and_plaintext() {
     let address = format!("127.0.0.1:{}", free_port());
-    let socket = TestDir::new();
-    let path = socket.0.join("socket");
+    let socket = temp_dir();
+    let path = socket.path().join("socket");
     let urls = [
         format!("http://{address},https://{address}"),
         format!("unix://{0},unixs://{0}", path.display()),
@@ -202,7 +202,7 @@ fn one_port_serves_both_tls_and_plaintext() {
     server.kill();
     server.set_flag("--listen-client-urls", &urls.join(","));
     server.restart();
-    let made = server.folder.0.join("data/fixtures/client/cert.pem");
+    let made = server.folder.path().join("data/fixtures/client/cert.pem");
     soon(&format!("http://{address}"), &["put", "key", "x"]);
     soon(&format!("unix://{}", path.display()), &["get", "key"]);
     let secure = format!("https://{address}");
@@ -247,8 +247,8 @@ fn page(server: &Server, authority: &Path, path: &str) -> String {
 
 #[test]
 fn peers_and_joining_members_use_tls() {
-    let folder = TestDir::new();
-    let authority = Authority::new(&folder.0);
+    let folder = temp_dir();
+    let authority = Authority::new(folder.path());
     let own = authority.issue("member");
     let ca = authority.certificate();
     let files = [
@@ -302,8 +302,8 @@ fn accounts(server: &mut Server) -> Accounts {
 
 #[test]
 fn certificate_common_name_identifies_the_user() {
-    let folder = TestDir::new();
-    let authority = Authority::new(&folder.0.join("ours"));
+    let folder = temp_dir();
+    let authority = Authority::new(&folder.path().join("ours"));
     let mut server = server(&authority.issue("server"), &authority);
     let [root, ann, nobody] = ["root", "ann", "nobody"].map(|name| authority.issue(name));
     serves(&server, &authority, &root);
@@ -334,8 +334,8 @@ fn certificate_common_name_identifies_the_user() {
 
 #[test]
 fn certificate_identifies_no_user_without_client_cert_auth() {
-    let folder = TestDir::new();
-    let authority = Authority::new(&folder.0);
+    let folder = temp_dir();
+    let authority = Authority::new(folder.path());
     let [own, root] = ["server", "root"].map(|name| authority.issue(name));
     let ca = authority.certificate();
     let mut server = Server::ours_with(&[
@@ -359,8 +359,8 @@ fn certificate_identifies_no_user_without_client_cert_auth() {
 
 #[test]
 fn unsupported_certificate_is_rejected_with_a_remedy() {
-    let folder = TestDir::new();
-    let authority = Authority::new(&folder.0);
+    let folder = temp_dir();
+    let authority = Authority::new(folder.path());
     let own = authority.issue_until("own", 2090);
     let client = authority.issue_until("client", 2090);
     // Declare that the certificate is signed with SHA-512. The algorithm is checked first.

@@ -9,10 +9,11 @@ use apps_common::tls::trust::pem::{certificates, key};
 use apps_common::tls::trust::{Trust, provider_with};
 use littleraft_test_support::{Authority, Issued, skipped, until};
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, date_time_ymd};
+use tempfile::TempDir;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::common::timeouts::BOUND;
-use crate::common::{Server, TestDir};
+use crate::common::{Server, temp_dir};
 use crate::ctl::{ctl, soon};
 
 const TLS13: u16 = 0x1301;
@@ -24,13 +25,13 @@ const CHACHA: u16 = 0xcca9;
 struct Site {
     authority: Authority,
     own: Issued,
-    folder: TestDir,
+    folder: TempDir,
 }
 
 impl Site {
     fn new() -> Self {
-        let folder = TestDir::new();
-        let authority = Authority::new(&folder.0);
+        let folder = temp_dir();
+        let authority = Authority::new(folder.path());
         let own = authority.issue("member");
         Self {
             authority,
@@ -248,7 +249,7 @@ fn ca_certificate_is_accepted_as_leaf_certificate() {
         })
     };
     let ours = &site.authority;
-    let theirs = &Authority::new(&site.folder.0.join("theirs"));
+    let theirs = &Authority::new(&site.folder.path().join("theirs"));
     let only_server = |params: &mut CertificateParams| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     };

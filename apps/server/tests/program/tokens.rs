@@ -12,7 +12,7 @@ use tonic::{Code, Request};
 
 use crate::accounts::{Accounts, ROOT};
 use crate::common::timeouts::block_on;
-use crate::common::{Server, TestDir};
+use crate::common::{Server, temp_dir};
 use crate::ctl::{ctl, soon};
 use crate::transcript::CHEAP_PASSWORDS;
 
@@ -57,7 +57,7 @@ fn forged(genuine: &str, algorithm: Algorithm, key: &EncodingKey) -> String {
 
 /// Returns the bytes of a backup.
 fn backup(server: &Server) -> Vec<u8> {
-    let backup = server.folder.0.join("backup");
+    let backup = server.folder.path().join("backup");
     let save = [ROOT, "snapshot", "save", &backup.to_string_lossy()];
     soon(&server.client_url, &save);
     fs::read(backup).expect("backup should be readable")
@@ -152,8 +152,8 @@ fn tokens_are_invalid_in_restored_cluster() {
     let mut three = Server::three_with_elections(&CHEAP_PASSWORDS);
     Accounts::at(&three[0].client_url).enable_with_root();
     let token = log_in(&three[2]);
-    let folder = TestDir::new();
-    let backup = folder.0.join("backup").display().to_string();
+    let folder = temp_dir();
+    let backup = folder.path().join("backup").display().to_string();
     soon(&three[2].client_url, &[ROOT, "snapshot", "save", &backup]);
     three.iter_mut().for_each(Server::kill);
     // This limit keeps the signer from publishing anything.

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use littleraft_test_support::{skipped, until};
 
-use crate::common::{PROGRAM, Server, TestDir};
+use crate::common::{PROGRAM, Server, temp_dir};
 use crate::ctl::soon;
 
 /// A command whose output goes to a file. It is killed on drop.
@@ -52,7 +52,7 @@ fn output_matches_etcdctl() {
     };
     let etcdctl = Path::new(&etcd).with_file_name("etcdctl");
     let server = Server::ours();
-    let folder = TestDir::new();
+    let folder = temp_dir();
     let url = &server.client_url[..];
     for written in ["put a 1", "put a \"2", "del a", "put b 1", "put a 3"] {
         let words: Vec<&str> = written.split(' ').collect();
@@ -75,7 +75,7 @@ fn output_matches_etcdctl() {
     for (number, (args, stdin, lines)) in cases.iter().enumerate() {
         let args = [&["--endpoints", url, "watch"], *args].concat();
         let start = |program: &Path, name: &str| {
-            let printed = folder.0.join(format!("{name}{number}"));
+            let printed = folder.path().join(format!("{name}{number}"));
             Watching::start(program, &args, stdin, printed)
         };
         let theirs = start(&etcdctl, "theirs");
@@ -91,7 +91,7 @@ fn output_matches_etcdctl() {
 #[test]
 fn watch_resumes_on_another_server() {
     let mut servers = Server::three_with_elections(&[]);
-    let folder = TestDir::new();
+    let folder = temp_dir();
     let urls: Vec<String> = servers
         .iter()
         .map(|server| server.client_url.clone())
@@ -102,7 +102,7 @@ fn watch_resumes_on_another_server() {
     soon(&all, &["put", "key", "0"]);
     let args = ["--endpoints", &all, "watch", "key", "--rev=2"];
     let program = Path::new(PROGRAM);
-    let watching = Watching::start(program, &args, "", folder.0.join("printed"));
+    let watching = Watching::start(program, &args, "", folder.path().join("printed"));
     let mut expected = String::from("PUT\nkey\n0\n");
     until("the first event", || watching.text() == expected);
     for (lost, server) in servers[..2].iter_mut().enumerate() {

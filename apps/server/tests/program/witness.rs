@@ -111,7 +111,7 @@ fn witness_uses_little_disk_space() {
     let leads = leader(&three);
     let keys = (0..300).map(|number| format!("key{}", number % 10));
     put_all(&three[leads], keys, &"x".repeat(100_000));
-    let used = |n: usize| bytes_in(&three[n].folder.0.join("data"));
+    let used = |n: usize| bytes_in(&three[n].folder.path().join("data"));
     let bytes = until_some("a small directory", || {
         let bytes = used(WITNESS);
         (bytes < 20 << 20).then_some(bytes)
@@ -123,7 +123,7 @@ fn witness_uses_little_disk_space() {
     assert!(
         !three[WITNESS]
             .folder
-            .0
+            .path()
             .join("data/state/store.redb")
             .exists()
     );

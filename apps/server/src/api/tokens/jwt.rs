@@ -182,6 +182,8 @@ fn public_part(private: &[u8], method: Algorithm) -> Parsed<Vec<u8>> {
 mod tests {
     use std::time::Duration;
 
+    use tempfile::NamedTempFile;
+
     use super::*;
     use crate::api::Tokens;
     use crate::command::{Auth, Caller, User};
@@ -205,18 +207,21 @@ mod tests {
         }
     }
 
-    fn file(name: &str, text: &str) -> PathBuf {
-        let file = format!("little-raft-jwt-{}-{name}", std::process::id());
-        let path = std::env::temp_dir().join(file);
-        fs::write(&path, text).expect("temp dir should be writable");
-        path
+    fn file(text: &str) -> NamedTempFile {
+        let file = NamedTempFile::new().expect("temp dir should be writable");
+        fs::write(&file, text).expect("file should be writable");
+        file
     }
 
-    fn args(method: Algorithm, private: Option<&PathBuf>, public: Option<&PathBuf>) -> JwtArgs {
+    fn args(
+        method: Algorithm,
+        private: Option<&NamedTempFile>,
+        public: Option<&NamedTempFile>,
+    ) -> JwtArgs {
         JwtArgs {
             sign_method: method,
-            private: private.cloned(),
-            public: public.cloned(),
+            private: private.map(|file| file.path().into()),
+            public: public.map(|file| file.path().into()),
             ttl: Duration::from_secs(300),
         }
     }
@@ -225,9 +230,9 @@ mod tests {
     fn public_key_verifies_tokens_signed_with_private_key() {
         let [one, other] =
             [(); 2].map(|()| KeyPair::generate().expect("key generation should succeed"));
-        let private = file("private", &one.serialize_pem());
-        let public = file("public", &one.public_key_pem());
-        let others = file("other", &other.public_key_pem());
+        let private = file(&one.serialize_pem());
+        let public = file(&one.public_key_pem());
+        let others = file(&other.public_key_pem());
         let tokens = |private, public| {
             let jwt = Jwt::new(args(Algorithm::ES256, private, public));
             jwt.map(|jwt| Tokens::Jwt(jwt.into()))
@@ -261,18 +266,14 @@ mod tests {
                 .expect("keys should be rejected");
             assert!(error.to_string().contains(text), "{error}");
         }
-        for path in [private, public, others] {
-            fs::remove_file(path).expect("file should exist");
-        }
     }
 
     /// Checks the validity period of etcd-style tokens from an external issuer.
     #[test]
     fn token_is_valid_until_it_expires() {
-        let secret = file("secret", "secret");
+        let secret = file("secret");
         let jwt = Jwt::new(args(Algorithm::HS256, Some(&secret), None));
         let jwt = Tokens::Jwt(jwt.expect("key should be valid").into());
-        fs::remove_file(secret).expect("file should exist");
         let now = now();
         for (claims, counts) in [
             (

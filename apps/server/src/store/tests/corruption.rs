@@ -346,9 +346,8 @@ fn corrupt_old_value_fails_only_snapshots_and_can_be_salvaged() {
     assert_eq!(contents(&driven.reader(), 0).unwrap(), expected);
 
     drop(driven);
-    let dir = std::env::temp_dir().join(format!("little-raft-salvage-{}", std::process::id()));
-    std::fs::create_dir_all(&dir).unwrap();
-    let path = dir.join("store");
+    let dir = TempDir::new().unwrap();
+    let path = dir.path().join("store");
     std::fs::write(&path, &*file.bytes()).unwrap();
     assert!(Store::open(&path).is_err());
     let salvage = crate::store::Salvage::open(&path).unwrap();
@@ -361,5 +360,4 @@ fn corrupt_old_value_fails_only_snapshots_and_can_be_salvaged() {
         contents(&Store::open(&path).unwrap().reader(), 0).unwrap(),
         expected
     );
-    std::fs::remove_dir_all(dir).unwrap();
 }

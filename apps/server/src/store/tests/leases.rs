@@ -142,8 +142,8 @@ fn expected() -> (Vec<i64>, Vec<Bytes>) {
 
 #[test]
 fn leases_survive_a_restart() {
-    let folder = TempDir::new("leases");
-    let open = || Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap();
+    let folder = TempDir::new().unwrap();
+    let open = || Store::without_thread(Disk::open(&store_file(&folder)).unwrap()).unwrap();
     let driven = leased(open());
     let digest = driven.store.digest();
     driven.store.flush().unwrap();

@@ -26,6 +26,7 @@ use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest,
 };
+use tempfile::TempDir;
 
 use super::*;
 use crate::command::{Caller, MemberAttributes};
@@ -147,26 +148,8 @@ fn pairs(expected: &[(&str, &str)]) -> Vec<(String, String)> {
         .collect()
 }
 
-struct TempDir(PathBuf);
-
-impl TempDir {
-    fn new(name: &str) -> Self {
-        let path =
-            std::env::temp_dir().join(format!("little-raft-store-{name}-{}", std::process::id()));
-        drop(std::fs::remove_dir_all(&path));
-        std::fs::create_dir_all(&path).expect("temp dir should be writable");
-        Self(path)
-    }
-
-    fn file(&self) -> PathBuf {
-        self.0.join("store.redb")
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        drop(std::fs::remove_dir_all(&self.0));
-    }
+fn store_file(dir: &TempDir) -> PathBuf {
+    dir.path().join("store.redb")
 }
 
 #[test]
@@ -427,9 +410,9 @@ fn compaction_during_cleanup_is_also_cleaned_up() {
 
 #[test]
 fn compaction_cleanup_resumes_after_a_crash() {
-    let folder = TempDir::new("compaction");
+    let folder = TempDir::new().unwrap();
     let mut driven =
-        TestStore::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
+        TestStore::new(Store::without_thread(Disk::open(&store_file(&folder)).unwrap()).unwrap());
     for n in 0..50 {
         driven.apply(put("same", &n.to_string())).unwrap();
     }
@@ -443,7 +426,7 @@ fn compaction_cleanup_resumes_after_a_crash() {
     drop(driven);
 
     let driven =
-        TestStore::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
+        TestStore::new(Store::without_thread(Disk::open(&store_file(&folder)).unwrap()).unwrap());
     let reader = driven.reader();
     assert_eq!(contents(&reader, 52), Err(Rejection::Compacted));
     let before = reader.bytes();
@@ -480,9 +463,9 @@ fn member_attributes_survive_restart_and_snapshot() {
         client_urls: vec!["http://h:1".into()],
         ..MemberAttributes::default()
     };
-    let folder = TempDir::new("attributes");
+    let folder = TempDir::new().unwrap();
     let mut driven =
-        TestStore::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
+        TestStore::new(Store::without_thread(Disk::open(&store_file(&folder)).unwrap()).unwrap());
     let revision = driven.store.reader().revision();
     let answer = driven.apply(Kind::Attributes(said.clone()));
     assert_eq!(answer, Ok(CommandResponse::Attributes));
@@ -491,7 +474,7 @@ fn member_attributes_survive_restart_and_snapshot() {
     let bytes = snapshot_of(&driven);
     driven.store.flush().unwrap();
     drop(driven);
-    let again = Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap();
+    let again = Store::without_thread(Disk::open(&store_file(&folder)).unwrap()).unwrap();
     assert_eq!(*again.reader().attributes(), expected);
     let mut other = Store::in_memory().unwrap();
     other.restore(&mut &bytes[..]).unwrap();
@@ -615,19 +598,19 @@ fn crash_during_restore_keeps_the_old_state() {
 
 #[test]
 fn store_in_use_cannot_be_opened() {
-    let folder = TempDir::new("in-use");
-    let _store = Store::open(&folder.file()).unwrap();
-    let error = Store::open(&folder.file()).map(drop).unwrap_err();
+    let folder = TempDir::new().unwrap();
+    let _store = Store::open(&store_file(&folder)).unwrap();
+    let error = Store::open(&store_file(&folder)).map(drop).unwrap_err();
     assert!(matches!(error, StoreError::InUse { .. }), "{error}");
 }
 
 #[test]
 fn maintenance_thread_flushes_on_shutdown() {
-    let folder = TempDir::new("thread");
-    let mut driven = TestStore::new(Store::open(&folder.file()).unwrap());
+    let folder = TempDir::new().unwrap();
+    let mut driven = TestStore::new(Store::open(&store_file(&folder)).unwrap());
     driven.apply(put("a", "1")).unwrap();
     drop(driven);
-    let driven = TestStore::new(Store::open(&folder.file()).unwrap());
+    let driven = TestStore::new(Store::open(&store_file(&folder)).unwrap());
     assert_eq!(contents(&driven.reader(), 0), Ok(pairs(&[("a", "1")])));
     assert_eq!(driven.index, 1);
 }
@@ -689,8 +672,8 @@ fn txn_ranges_include_compares_and_nested_txns() {
 /// reads need them.
 #[tokio::test]
 async fn waiting_for_compaction_uses_no_thread() {
-    let folder = TempDir::new("compactions");
-    let mut driven = TestStore::new(Store::open(&folder.file()).unwrap());
+    let folder = TempDir::new().unwrap();
+    let mut driven = TestStore::new(Store::open(&store_file(&folder)).unwrap());
     let reader = driven.reader();
     let mut waiting = tokio::task::JoinSet::new();
     for _ in 0..1000 {

@@ -73,8 +73,8 @@ fn check(store: &Store, expected: &Auth) {
 
 #[test]
 fn users_and_roles_survive_a_restart() {
-    let folder = TempDir::new("rights");
-    let open = || Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap();
+    let folder = TempDir::new().unwrap();
+    let open = || Store::without_thread(Disk::open(&store_file(&folder)).unwrap()).unwrap();
     let driven = managed(open());
     let auth = driven.reader().auth();
     driven.store.flush().unwrap();

@@ -26,9 +26,10 @@ fn bump_invalidates_tokens_issued_after_the_backup() {
 
 #[test]
 fn bump_keeps_keys_and_hides_old_revisions() {
-    let folder = TempDir::new("raised");
-    let open =
-        || TestStore::new(Store::without_thread(Disk::open(&folder.file()).unwrap()).unwrap());
+    let folder = TempDir::new().unwrap();
+    let open = || {
+        TestStore::new(Store::without_thread(Disk::open(&store_file(&folder)).unwrap()).unwrap())
+    };
     let mut driven = open();
     driven.apply(put("a", "1")).unwrap();
     driven.apply(put("a", "2")).unwrap();

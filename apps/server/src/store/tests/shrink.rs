@@ -35,16 +35,16 @@ fn bytes(path: &Path) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn defragmentation_does_not_block_views_or_writes() {
-    let folder = TempDir::new("shrink");
+    let folder = TempDir::new().unwrap();
     // Simulate a partial copy left by a crash.
-    let left = folder.file().with_extension("smaller");
+    let left = store_file(&folder).with_extension("smaller");
     std::fs::write(&left, "not a store").unwrap();
-    let mut driven = TestStore::new(Store::open(&folder.file()).unwrap());
+    let mut driven = TestStore::new(Store::open(&store_file(&folder)).unwrap());
     fill_and_delete(&mut driven, 30);
     let mut view = driven.store.snapshot().unwrap();
     let reader = driven.reader();
     assert!(reader.wait_cleaned(reader.compacted()).await);
-    let before = bytes(&folder.file());
+    let before = bytes(&store_file(&folder));
     let hash = reader.hash();
     assert!(before > 20 * MIB, "{before}");
 
@@ -61,7 +61,7 @@ async fn defragmentation_does_not_block_views_or_writes() {
         .unwrap()
         .expect("store should be open")
         .unwrap();
-    let after = bytes(&folder.file());
+    let after = bytes(&store_file(&folder));
     assert!(after < 10 * MIB, "{after} of {before}");
     assert!(!left.exists());
     // The view still reads from the old file.
@@ -70,18 +70,22 @@ async fn defragmentation_does_not_block_views_or_writes() {
     let newest = driven.reader().hash();
     assert_ne!(newest, hash);
     drop((view, driven));
-    let driven = TestStore::new(Store::open(&folder.file()).unwrap());
+    let driven = TestStore::new(Store::open(&store_file(&folder)).unwrap());
     assert_eq!(driven.reader().hash(), newest);
 }
 
 #[test]
 fn nearly_empty_file_is_defragmented_automatically() {
-    let folder = TempDir::new("shrinks");
-    let mut driven = TestStore::new(Store::open(&folder.file()).unwrap());
+    let folder = TempDir::new().unwrap();
+    let mut driven = TestStore::new(Store::open(&store_file(&folder)).unwrap());
     fill_and_delete(&mut driven, 100);
     let started_at = Instant::now();
-    while bytes(&folder.file()) > 10 * MIB {
-        assert!(started_at.elapsed() < TIMEOUT, "{}", bytes(&folder.file()));
+    while bytes(&store_file(&folder)) > 10 * MIB {
+        assert!(
+            started_at.elapsed() < TIMEOUT,
+            "{}",
+            bytes(&store_file(&folder))
+        );
         std::thread::sleep(Duration::from_millis(20));
     }
     let count = driven.reader().range(&all()).unwrap().0.count;
@@ -95,8 +99,8 @@ fn snapshot_installed_during_copy_restarts_it() {
     let mut source = TestStore::in_memory();
     source.apply(put("new", "1")).unwrap();
     let snapshot = snapshot_of(&source);
-    let folder = TempDir::new("shrink-restore");
-    let disk = Disk::open(&folder.file()).unwrap();
+    let folder = TempDir::new().unwrap();
+    let disk = Disk::open(&store_file(&folder)).unwrap();
     let mut driven = TestStore::new(Store::without_thread(disk).unwrap());
     let value = "x".repeat(1_000_000);
     for n in 0..10 {
@@ -120,6 +124,6 @@ fn snapshot_installed_during_copy_restarts_it() {
     let expected = Ok(pairs(&[("new", "1")]));
     assert_eq!(contents(&driven.reader(), 0), expected);
     drop(driven);
-    let driven = TestStore::new(Store::open(&folder.file()).unwrap());
+    let driven = TestStore::new(Store::open(&store_file(&folder)).unwrap());
     assert_eq!(contents(&driven.reader(), 0), expected);
 }

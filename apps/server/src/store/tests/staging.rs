@@ -27,7 +27,7 @@ fn snapshot() -> (Vec<u8>, u32) {
 
 /// Opens a store with one key.
 fn lagging(folder: &TempDir) -> TestStore {
-    let mut driven = TestStore::new(Store::open(&folder.file()).unwrap());
+    let mut driven = TestStore::new(Store::open(&store_file(folder)).unwrap());
     driven.apply(put("old", "x")).unwrap();
     driven.store.flush().unwrap();
     driven
@@ -35,7 +35,7 @@ fn lagging(folder: &TempDir) -> TestStore {
 
 fn reopen(driven: TestStore, folder: &TempDir) -> TestStore {
     drop(driven);
-    TestStore::new(Store::open(&folder.file()).unwrap())
+    TestStore::new(Store::open(&store_file(folder)).unwrap())
 }
 
 fn stage(driven: &TestStore, mut snapshot: &[u8]) -> io::Result<String> {
@@ -51,7 +51,7 @@ fn install(driven: &mut TestStore, name: &str) -> io::Result<()> {
 }
 
 fn files(folder: &TempDir) -> Vec<PathBuf> {
-    let files = fs::read_dir(&folder.0).unwrap();
+    let files = fs::read_dir(folder.path()).unwrap();
     files.map(|file| file.unwrap().path()).collect()
 }
 
@@ -62,12 +62,12 @@ fn keys(driven: &TestStore) -> i64 {
 #[test]
 fn staged_file_becomes_the_store_even_after_restart() {
     for restarts in [false, true] {
-        let folder = TempDir::new("staged");
+        let folder = TempDir::new().unwrap();
         let (snapshot, hash) = snapshot();
         let mut driven = lagging(&folder);
         let name = stage(&driven, &snapshot).unwrap();
         let inode = |path: PathBuf| fs::metadata(path).unwrap().ino();
-        let arrived = inode(folder.0.join(&name));
+        let arrived = inode(folder.path().join(&name));
         if restarts {
             driven = reopen(driven, &folder);
         }
@@ -76,8 +76,8 @@ fn staged_file_becomes_the_store_even_after_restart() {
 
         install(&mut driven, &name).unwrap();
         assert_eq!(driven.reader().hash().unwrap(), hash);
-        assert_eq!(inode(folder.file()), arrived);
-        assert_eq!(files(&folder), [folder.file()]);
+        assert_eq!(inode(store_file(&folder)), arrived);
+        assert_eq!(files(&folder), [store_file(&folder)]);
         // The view still reads from the old file.
         view.write_to(&mut io::sink()).unwrap();
         drop(view);
@@ -91,45 +91,45 @@ fn staged_file_becomes_the_store_even_after_restart() {
 
 #[test]
 fn interrupted_snapshot_leaves_no_files() {
-    let folder = TempDir::new("staged-broken");
+    let folder = TempDir::new().unwrap();
     let (snapshot, _) = snapshot();
     let driven = lagging(&folder);
     assert!(stage(&driven, &snapshot[..snapshot.len() - 1]).is_err());
-    assert_eq!(files(&folder), [folder.file()]);
+    assert_eq!(files(&folder), [store_file(&folder)]);
 
-    fs::write(folder.0.join("arriving.redb"), "left by a crash").unwrap();
+    fs::write(folder.path().join("arriving.redb"), "left by a crash").unwrap();
     assert_eq!(keys(&reopen(driven, &folder)), 1);
-    assert_eq!(files(&folder), [folder.file()]);
+    assert_eq!(files(&folder), [store_file(&folder)]);
 }
 
 #[test]
 fn unused_staged_file_is_removed_after_catching_up() {
-    let folder = TempDir::new("staged-unused");
+    let folder = TempDir::new().unwrap();
     let (snapshot, _) = snapshot();
     let mut driven = lagging(&folder);
     let name = stage(&driven, &snapshot).unwrap();
     driven.apply(put("second", "x")).unwrap();
-    assert!(folder.0.join(&name).exists());
+    assert!(folder.path().join(&name).exists());
     driven.apply(put("third", "x")).unwrap();
-    assert_eq!(files(&folder), [folder.file()]);
+    assert_eq!(files(&folder), [store_file(&folder)]);
     let gone = install(&mut driven, &name).unwrap_err();
     assert_eq!(gone.kind(), ErrorKind::NotFound);
 }
 
 #[test]
 fn corrupt_staged_file_is_treated_as_missing() {
-    let folder = TempDir::new("staged-rotten");
+    let folder = TempDir::new().unwrap();
     let (snapshot, _) = snapshot();
     let driven = lagging(&folder);
     let name = stage(&driven, &snapshot).unwrap();
     let mut driven = reopen(driven, &folder);
-    let mut bytes = fs::read(folder.0.join(&name)).unwrap();
+    let mut bytes = fs::read(folder.path().join(&name)).unwrap();
     for at in 0..bytes.len() {
         if bytes[at..].starts_with(b"of the snapshot") {
             bytes[at] ^= 1;
         }
     }
-    fs::write(folder.0.join(&name), bytes).unwrap();
+    fs::write(folder.path().join(&name), bytes).unwrap();
     let gone = install(&mut driven, &name).unwrap_err();
     assert_eq!(gone.kind(), ErrorKind::NotFound, "{gone}");
     assert_eq!(keys(&driven), 1);
@@ -138,11 +138,11 @@ fn corrupt_staged_file_is_treated_as_missing() {
 /// Simulates a process that exited before the library saved the first file's name.
 #[test]
 fn orphaned_staged_file_is_removed_by_the_next_snapshot() {
-    let folder = TempDir::new("staged-orphan");
+    let folder = TempDir::new().unwrap();
     let (snapshot, _) = snapshot();
     let driven = lagging(&folder);
     let orphan = stage(&driven, &snapshot).unwrap();
     let driven = reopen(driven, &folder);
     stage(&driven, &snapshot).unwrap();
-    assert!(!folder.0.join(orphan).exists());
+    assert!(!folder.path().join(orphan).exists());
 }

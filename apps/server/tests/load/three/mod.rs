@@ -5,14 +5,15 @@ pub mod ledger;
 pub mod replicas;
 pub mod writer;
 
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::StatusResponse;
 use littleraft_launcher::client::Client;
 use littleraft_test_support::eventually_async;
+use tempfile::TempDir;
 use tonic::transport::Channel;
 
+use crate::common::temp_dir;
 use ledger::Ledger;
 use replicas::{COUNT, Replicas, SLOTS, State};
 use writer::{SHORT_TIMEOUT, Writer};
@@ -32,18 +33,15 @@ const PREFIX: &str = "write/";
 pub struct TestCluster {
     pub replicas: Replicas,
     pub clients: Vec<Client>,
+    dir: TempDir,
 }
 
 impl Drop for TestCluster {
     fn drop(&mut self) {
         self.replicas.kill_all();
         if std::thread::panicking() {
-            eprintln!(
-                "the replicas' logs are in {}",
-                self.replicas.dir().display()
-            );
-        } else {
-            drop(std::fs::remove_dir_all(self.replicas.dir()));
+            self.dir.disable_cleanup(true);
+            eprintln!("the replicas' logs are in {}", self.dir.path().display());
         }
     }
 }
@@ -58,13 +56,14 @@ impl TestCluster {
 
     /// Prepares three replicas without starting them.
     pub fn described(flags: &[&str]) -> Self {
-        static STARTED: AtomicU32 = AtomicU32::new(0);
-        let number = STARTED.fetch_add(1, Ordering::Relaxed);
-        let name = format!("little-raft-three-{}-{number}", std::process::id());
-        let dir = std::env::temp_dir().join(name);
-        let replicas = Replicas::new(dir, flags);
+        let dir = temp_dir();
+        let replicas = Replicas::new(dir.path().into(), flags);
         let clients = clients(&replicas);
-        Self { replicas, clients }
+        Self {
+            replicas,
+            clients,
+            dir,
+        }
     }
 
     pub async fn begin(&mut self) {

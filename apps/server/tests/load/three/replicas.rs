@@ -1,7 +1,6 @@
 //! Runs replicas as child processes that can be started, paused and killed.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitStatus;
 
 use littleraft_launcher::{Addresses, MemberFlags, Process};
@@ -43,10 +42,8 @@ struct Slot {
 }
 
 impl Replicas {
-    /// Creates `dir` and configures replicas that store their data in it. The replicas are not
-    /// started.
+    /// Configures replicas that store their data in `dir`, without starting them.
     pub fn new(dir: PathBuf, flags: &[&str]) -> Self {
-        fs::create_dir_all(&dir).expect("directory should be created");
         Self {
             dir,
             flags: flags.iter().map(|&flag| flag.to_owned()).collect(),
@@ -128,11 +125,6 @@ impl Replicas {
     /// Returns the peer address of a replica, as `host:port`.
     pub fn peer_address(&self, which: usize) -> String {
         self.slots[which].addresses.peer.to_string()
-    }
-
-    /// Returns the directory that contains all data directories and logs.
-    pub fn dir(&self) -> &Path {
-        &self.dir
     }
 
     /// Returns the data directory of a replica.
