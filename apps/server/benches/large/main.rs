@@ -147,12 +147,7 @@ async fn wait_for_keys(member: Addresses, keys: usize) {
 }
 
 fn incompressible_value(seed: usize) -> Vec<u8> {
-    let mut state = seed as u64 + 1;
-    let mut next = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state.to_le_bytes()
-    };
-    (0..VALUE_BYTES / 8).flat_map(|_| next()).collect()
+    let mut value = vec![0; VALUE_BYTES];
+    fastrand::Rng::with_seed(seed as u64).fill(&mut value);
+    value
 }

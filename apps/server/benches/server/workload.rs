@@ -111,13 +111,13 @@ impl Load {
         self,
         workload: Workload,
         mut client: KvClient<Channel>,
-        mut seed: u64,
+        seed: u64,
         start: Instant,
     ) -> Vec<f64> {
+        let mut rng = fastrand::Rng::with_seed(seed);
         let mut millis = Vec::new();
         while start.elapsed() < self.time {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let number = (seed >> 33) as usize % KEYS;
+            let number = rng.usize(..KEYS);
             let sent = Instant::now();
             let result = self.send(workload, &mut client, number).await;
             result.expect("request should succeed");

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fastrand::Rng;
 use littleraft_launcher::client::Client;
 use littleraft_test_support::eventually_async;
 use tokio::task::JoinHandle;
@@ -15,7 +16,6 @@ use crate::journal::Journal;
 use crate::link::Link;
 use crate::member::{Address, Member};
 use crate::network::Network;
-use crate::random::Random;
 
 pub const COUNT: usize = 5;
 /// The number of slots with a small disk that can be filled.
@@ -40,10 +40,10 @@ impl Cluster {
     pub async fn start(
         folder: &Path,
         journal: Arc<Journal>,
-        random: Random,
+        rng: Rng,
         witness: Option<usize>,
     ) -> Self {
-        let mut network = Network::new(random);
+        let mut network = Network::new(rng);
         let mut addresses = Vec::new();
         for place in 0..COUNT {
             addresses.push(address(place, free_port(), &mut network));

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use fastrand::Rng;
+
 use crate::cluster::{COUNT, Cluster};
 use crate::link::{Link, LinkState};
-use crate::random::Random;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
@@ -71,24 +72,25 @@ const EVERYONE: [usize; COUNT] = [0, 1, 2, 3, 4];
 
 impl Fault {
     /// Injects the fault. Returns a description for the journal.
-    pub async fn begin(self, cluster: &mut Cluster, random: &mut Random) -> String {
-        let places = random.shuffled(&EVERYONE);
+    pub async fn begin(self, cluster: &mut Cluster, rng: &mut Rng) -> String {
+        let mut places = EVERYONE;
+        rng.shuffle(&mut places);
         let one = places[0];
         let leader = cluster.leader().await.unwrap_or(one);
-        let prominent = if random.chance(500) { leader } else { one };
+        let prominent = if rng.bool() { leader } else { one };
         let rest: Vec<usize> = EVERYONE
             .into_iter()
             .filter(|other| *other != prominent)
             .collect();
         match self {
-            Self::Kill => kill(cluster, &places[..random.between(1, COUNT as u64) as usize]),
-            Self::KillAgain => kill_again(cluster, prominent, random).await,
+            Self::Kill => kill(cluster, &places[..rng.usize(1..=COUNT)]),
+            Self::KillAgain => kill_again(cluster, prominent, rng).await,
             Self::KillLeader => kill(cluster, &[leader]),
-            Self::Pause => pause(cluster, &places[..random.between(1, 2) as usize]),
+            Self::Pause => pause(cluster, &places[..rng.usize(1..=2)]),
             Self::PauseLeader => pause(cluster, &[leader]),
             Self::Split => {
-                let (few, many) = places.split_at(random.between(1, 2) as usize);
-                let passage = closed(random);
+                let (few, many) = places.split_at(rng.usize(1..=2));
+                let passage = closed(rng);
                 close(cluster, few, many, passage);
                 close(cluster, many, few, passage);
                 format!(
@@ -98,16 +100,16 @@ impl Fault {
                 )
             }
             Self::Isolate => {
-                let passage = closed(random);
+                let passage = closed(rng);
                 close(cluster, &[prominent], &rest, passage);
                 close(cluster, &rest, &[prominent], passage);
                 format!("{} isolated: {passage:?}", cluster.name(prominent))
             }
-            Self::OneWay => one_way(cluster, prominent, &rest, random),
+            Self::OneWay => one_way(cluster, prominent, &rest, rng),
             Self::Bridge => {
                 let left = &places[1..3];
                 let right = &places[3..];
-                let passage = closed(random);
+                let passage = closed(rng);
                 close(cluster, left, right, passage);
                 close(cluster, right, left, passage);
                 let left = named(cluster, left);
@@ -117,23 +119,23 @@ impl Fault {
                     cluster.name(one)
                 )
             }
-            Self::Holes => holes(cluster, random),
+            Self::Holes => holes(cluster, rng),
             Self::FullDisk => fill(cluster),
-            Self::FailingDisk => limit_files(cluster, prominent, random),
+            Self::FailingDisk => limit_files(cluster, prominent, rng),
             Self::SlowDisk => {
-                let by = Duration::from_millis(random.between(5, 1_000));
+                let by = Duration::from_millis(rng.u64(5..=1_000));
                 cluster.members[prominent].slow_disk(by);
                 format!("syncs on {} delayed by {by:?}", cluster.name(prominent))
             }
             Self::Late | Self::Lossy | Self::Breaking | Self::Noisy | Self::Narrow => {
-                self.worsen(cluster, &places, random)
+                self.worsen(cluster, &places, rng)
             }
         }
     }
 
     /// Degrades all links from some servers.
-    fn worsen(self, cluster: &Cluster, places: &[usize], random: &mut Random) -> String {
-        let from = &places[..random.between(1, COUNT as u64) as usize];
+    fn worsen(self, cluster: &Cluster, places: &[usize], rng: &mut Rng) -> String {
+        let from = &places[..rng.usize(1..=COUNT)];
         let journal = &cluster.journal;
         journal.degraded_at.get_or_init(|| journal.elapsed());
         let mut worse = Link::default();
@@ -141,13 +143,13 @@ impl Fault {
             Self::Late => {
                 // Keep the round-trip time below the election timeout, so that the cluster can keep
                 // a stable leader.
-                let least = random.below(50);
-                worse.delay_ms = (least, least + random.below(100));
+                let least = rng.u64(..50);
+                worse.delay_ms = (least, least + rng.u64(..100));
             }
-            Self::Lossy => worse.lost_permille = random.between(10, 100),
-            Self::Breaking => worse.broken_permille = random.between(1, 50),
-            Self::Noisy => worse.flipped_permille = random.between(1, 50),
-            _ => worse.bytes_per_second = Some(random.between(16, 256) << 10),
+            Self::Lossy => worse.lost_permille = rng.u64(10..=100),
+            Self::Breaking => worse.broken_permille = rng.u64(1..=50),
+            Self::Noisy => worse.flipped_permille = rng.u64(1..=50),
+            _ => worse.bytes_per_second = Some(rng.u64(16..=256) << 10),
         }
         // Preserve the link state, which another fault may have set.
         cluster.change_links(from, &EVERYONE, |link| {
@@ -168,8 +170,9 @@ fn named(cluster: &Cluster, places: &[usize]) -> String {
     names.join("+")
 }
 
-fn closed(random: &mut Random) -> LinkState {
-    random.pick(&[LinkState::Held, LinkState::Held, LinkState::Refused])
+fn closed(rng: &mut Rng) -> LinkState {
+    *rng.choice(&[LinkState::Held, LinkState::Held, LinkState::Refused])
+        .unwrap()
 }
 
 fn close(cluster: &Cluster, from: &[usize], to: &[usize], passage: LinkState) {
@@ -183,13 +186,13 @@ fn kill(cluster: &mut Cluster, places: &[usize]) -> String {
     format!("{} killed", named(cluster, places))
 }
 
-async fn kill_again(cluster: &mut Cluster, place: usize, random: &mut Random) -> String {
-    let times = random.between(2, 4);
+async fn kill_again(cluster: &mut Cluster, place: usize, rng: &mut Rng) -> String {
+    let times = rng.u64(2..=4);
     for _ in 0..times {
         let member = &mut cluster.members[place];
         member.kill();
         member.start();
-        tokio::time::sleep(Duration::from_millis(random.below(150))).await;
+        tokio::time::sleep(Duration::from_millis(rng.u64(..150))).await;
     }
     format!(
         "{} killed {times} times during startup",
@@ -205,9 +208,9 @@ fn pause(cluster: &mut Cluster, places: &[usize]) -> String {
 }
 
 /// Holds back all traffic in one direction. Connections stay open.
-fn one_way(cluster: &Cluster, one: usize, rest: &[usize], random: &mut Random) -> String {
+fn one_way(cluster: &Cluster, one: usize, rest: &[usize], rng: &mut Rng) -> String {
     let name = cluster.name(one);
-    if random.chance(500) {
+    if rng.bool() {
         close(cluster, &[one], rest, LinkState::Held);
         format!("{name} can receive but not send")
     } else {
@@ -216,11 +219,11 @@ fn one_way(cluster: &Cluster, one: usize, rest: &[usize], random: &mut Random) -
     }
 }
 
-fn holes(cluster: &Cluster, random: &mut Random) -> String {
+fn holes(cluster: &Cluster, rng: &mut Rng) -> String {
     let mut closed = Vec::new();
     for from in EVERYONE {
         for to in EVERYONE.into_iter().filter(|to| *to != from) {
-            if random.chance(300) {
+            if rng.f64() < 0.3 {
                 close(cluster, &[from], &[to], LinkState::Held);
                 closed.push(format!("{}->{}", cluster.name(from), cluster.name(to)));
             }
@@ -243,14 +246,14 @@ fn fill(cluster: &mut Cluster) -> String {
     format!("small disks filled: {}", full.join("+"))
 }
 
-fn limit_files(cluster: &mut Cluster, place: usize, random: &mut Random) -> String {
+fn limit_files(cluster: &mut Cluster, place: usize, rng: &mut Rng) -> String {
     let member = &mut cluster.members[place];
-    let bytes = if random.chance(500) {
+    let bytes = if rng.bool() {
         // With this limit, either the store cannot grow or no new log segment can be created.
         member.largest_file()
     } else {
         // Most writes exceed this limit.
-        random.between(4, 64) << 10
+        rng.u64(4..=64) << 10
     };
     member.limit_files(bytes);
     format!(

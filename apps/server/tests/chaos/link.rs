@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
+use fastrand::Rng;
 use tokio::sync::watch;
 use tokio::time::Instant;
-
-use crate::random::Random;
 
 /// The range of delays after which TCP retransmits lost data.
 const RETRANSMISSION_MS: (u64, u64) = (200, 800);
@@ -97,33 +96,31 @@ impl LinkWatch {
 /// The data in one direction of a connection.
 pub struct Flow {
     way: LinkWatch,
-    random: Random,
+    rng: Rng,
     /// The arrival time of the previous chunk. Later chunks must not arrive before this time.
     last: Instant,
 }
 
 impl Flow {
-    pub fn new(way: LinkWatch, random: Random) -> Self {
+    pub fn new(way: LinkWatch, rng: Rng) -> Self {
         let last = Instant::now();
-        Self { way, random, last }
+        Self { way, rng, last }
     }
 
     /// Applies the link's faults to a chunk and returns its arrival time. Fails if the chunk breaks
     /// the connection.
     pub fn carry(&mut self, chunk: &mut [u8]) -> io::Result<Instant> {
         let link = self.way.link();
-        if self.random.chance(link.broken_permille) {
+        if self.rng.u64(..1000) < link.broken_permille {
             return Err(io::ErrorKind::ConnectionReset.into());
         }
-        if !chunk.is_empty() && self.random.chance(link.flipped_permille) {
-            let place = self.random.below(chunk.len() as u64) as usize;
-            chunk[place] ^= 1 << self.random.below(8);
+        if !chunk.is_empty() && self.rng.u64(..1000) < link.flipped_permille {
+            let place = self.rng.usize(..chunk.len());
+            chunk[place] ^= 1 << self.rng.u64(..8);
         }
-        let mut late = self.random.between(link.delay_ms.0, link.delay_ms.1);
-        if self.random.chance(link.lost_permille) {
-            late += self
-                .random
-                .between(RETRANSMISSION_MS.0, RETRANSMISSION_MS.1);
+        let mut late = self.rng.u64(link.delay_ms.0..=link.delay_ms.1);
+        if self.rng.u64(..1000) < link.lost_permille {
+            late += self.rng.u64(RETRANSMISSION_MS.0..=RETRANSMISSION_MS.1);
         }
         let arrives = Instant::now() + Duration::from_millis(late);
         self.last = self.last.max(arrives) + transfer_time(&link, chunk.len());

@@ -13,7 +13,6 @@ mod link;
 mod member;
 mod nemesis;
 mod network;
-mod random;
 mod rules;
 mod settings;
 mod stale;
@@ -24,6 +23,7 @@ mod workload;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fastrand::Rng;
 use tempfile::TempDir;
 
 use clients::Clients;
@@ -31,7 +31,6 @@ use cluster::{COUNT, Cluster};
 use common::temp_dir;
 use journal::Journal;
 use nemesis::Nemesis;
-use random::Random;
 use settings::Settings;
 use verdict::judge;
 use workload::Workload;
@@ -69,18 +68,15 @@ async fn run(
     folder: &TempDir,
     journal: &Arc<Journal>,
 ) -> Result<String, String> {
-    let mut random = Random::new(settings.seed);
-    let witness = random
-        .chance(500)
-        .then(|| random.below(COUNT as u64) as usize);
-    let cluster =
-        Cluster::start(folder.path(), Arc::clone(journal), random.branch(), witness).await;
+    let mut rng = Rng::with_seed(settings.seed);
+    let witness = rng.bool().then(|| rng.usize(..COUNT));
+    let cluster = Cluster::start(folder.path(), Arc::clone(journal), rng.fork(), witness).await;
     if let Some(place) = witness {
         journal.note(format!("{} is a witness", cluster.name(place)));
     }
-    let workload = Workload::start(&cluster.clients(), journal, &mut random);
-    let mut nemesis = Nemesis::new(cluster, random.branch());
-    let clients = Clients::start(&nemesis.cluster.clients(), journal, &mut random);
+    let workload = Workload::start(&cluster.clients(), journal, &mut rng);
+    let mut nemesis = Nemesis::new(cluster, rng.fork());
+    let clients = Clients::start(&nemesis.cluster.clients(), journal, &mut rng);
     nemesis.inject_faults(settings.time).await?;
     nemesis.recover_all().await?;
     let observations = workload.stop().await;

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use fastrand::Rng;
+
 use crate::cluster::{COUNT, Cluster};
 use crate::faults::{Fault, HARD, SOFT};
-use crate::random::Random;
 
 const HOLD_MS: (u64, u64) = (300, 5_000);
 const QUIET_MS: (u64, u64) = (200, 1_500);
@@ -26,16 +27,16 @@ enum Task {
 
 pub struct Nemesis {
     pub cluster: Cluster,
-    random: Random,
+    rng: Rng,
     rounds: u64,
     tasks: u64,
 }
 
 impl Nemesis {
-    pub fn new(cluster: Cluster, random: Random) -> Self {
+    pub fn new(cluster: Cluster, rng: Rng) -> Self {
         Self {
             cluster,
-            random,
+            rng,
             rounds: 0,
             tasks: 0,
         }
@@ -69,13 +70,13 @@ impl Nemesis {
     }
 
     async fn faults(&mut self) -> Result<(), String> {
-        let hard = self.random.pick(HARD);
+        let hard = *self.rng.choice(HARD).unwrap();
         self.begin(hard).await;
-        if self.random.chance(400) {
-            let other = if self.random.chance(500) {
-                self.random.pick(HARD)
+        if self.rng.f64() < 0.4 {
+            let other = if self.rng.bool() {
+                *self.rng.choice(HARD).unwrap()
             } else {
-                self.random.pick(SOFT)
+                *self.rng.choice(SOFT).unwrap()
             };
             self.wait((0, 1_000)).await;
             self.begin(other).await;
@@ -86,14 +87,14 @@ impl Nemesis {
     }
 
     async fn begin(&mut self, fault: Fault) {
-        let what = fault.begin(&mut self.cluster, &mut self.random).await;
+        let what = fault.begin(&mut self.cluster, &mut self.rng).await;
         self.note(&what);
     }
 
     async fn task(&mut self) -> Result<(), String> {
-        let soft = self.random.chance(600);
+        let soft = self.rng.f64() < 0.6;
         if soft {
-            let fault = self.random.pick(SOFT);
+            let fault = *self.rng.choice(SOFT).unwrap();
             self.begin(fault).await;
         }
         let better = self.cluster.mend_network_after(DEGRADED_TIME_MAX);
@@ -112,8 +113,8 @@ impl Nemesis {
     /// Tries to transfer leadership. The result is ignored, since a lossy network may prevent the
     /// transfer.
     async fn move_leader(&mut self) {
-        for _ in 0..self.random.between(1, 4) {
-            let to = self.random.below(COUNT as u64) as usize;
+        for _ in 0..self.rng.u64(1..=4) {
+            let to = self.rng.usize(..COUNT);
             let Some(leader) = self.cluster.leader().await else {
                 continue;
             };
@@ -132,7 +133,7 @@ impl Nemesis {
     }
 
     async fn rolling_restart(&mut self) -> Result<(), String> {
-        let orderly = self.random.chance(500);
+        let orderly = self.rng.bool();
         for place in 0..COUNT {
             if orderly {
                 self.cluster.members[place].stop().await?
@@ -149,15 +150,15 @@ impl Nemesis {
     }
 
     async fn replace(&mut self) -> Result<(), String> {
-        let place = self.random.below(COUNT as u64) as usize;
+        let place = self.rng.usize(..COUNT);
         let old = self.cluster.name(place).to_owned();
-        if self.random.chance(500) {
+        if self.rng.bool() {
             self.cluster.members[place].kill();
             self.note(&format!("{old} killed"));
         }
         let mut others = (0..COUNT).filter(|other| *other != place);
         let has_witness = others.any(|other| self.cluster.members[other].is_witness);
-        let by_witness = self.random.chance(500) && !has_witness;
+        let by_witness = self.rng.bool() && !has_witness;
         let part = if by_witness { " by a witness" } else { "" };
         self.note(&format!("{old} is being replaced{part}"));
         self.cluster.replace(place, by_witness).await?;
@@ -168,7 +169,7 @@ impl Nemesis {
     }
 
     async fn wait(&mut self, (least, most): (u64, u64)) {
-        let time = self.random.between(least, most);
+        let time = self.rng.u64(least..=most);
         tokio::time::sleep(Duration::from_millis(time)).await;
     }
 

@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fastrand::Rng;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -19,7 +20,6 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
 use crate::link::{Flow, Link, LinkWatch, Links};
-use crate::random::Random;
 
 /// The maximum number of chunks in flight in one direction. Like a TCP window, this limit provides
 /// backpressure.
@@ -29,15 +29,15 @@ const CHUNK_BYTES_MAX: usize = 16 << 10;
 pub struct Network {
     links: Arc<watch::Sender<Links>>,
     servers: Arc<Servers>,
-    random: Random,
+    rng: Rng,
 }
 
 impl Network {
-    pub fn new(random: Random) -> Self {
+    pub fn new(rng: Rng) -> Self {
         Self {
             links: Arc::default(),
             servers: Arc::default(),
-            random,
+            rng,
         }
     }
 
@@ -48,7 +48,7 @@ impl Network {
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
         let links = self.links.subscribe();
-        let mut random = self.random.branch();
+        let mut rng = self.rng.fork();
         let target = SocketAddr::from(([127, 0, 0, 1], private));
         let servers = Arc::clone(&self.servers);
         servers.targets.lock().insert(public, target);
@@ -64,7 +64,7 @@ impl Network {
                     public,
                     servers.clone(),
                     links.clone(),
-                    random.branch(),
+                    rng.fork(),
                 ));
             }
         });
@@ -97,7 +97,7 @@ async fn relay(
     to: u16,
     servers: Arc<Servers>,
     links: watch::Receiver<Links>,
-    mut random: Random,
+    mut rng: Rng,
 ) -> io::Result<()> {
     let greeting = read_handshake(&mut dialer).await?;
     let from = servers.identify(&greeting).await?;
@@ -110,8 +110,8 @@ async fn relay(
     let back = LinkWatch::new(to, from, links);
     let (dialer_greeting, to_dialer) = dialer.into_split();
     let (acceptor_greeting, to_acceptor) = acceptor.into_split();
-    let asks = Flow::new(there.clone(), random.branch());
-    let answers = Flow::new(back.clone(), random.branch());
+    let asks = Flow::new(there.clone(), rng.fork());
+    let answers = Flow::new(back.clone(), rng.fork());
     let asking = carry(greeting, dialer_greeting, asks, to_acceptor, there.clone());
     let answering = carry(
         Vec::new(),

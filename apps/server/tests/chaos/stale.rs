@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fastrand::Rng;
 use littleraft_history::{Call, Operation, check};
 
 use crate::cluster::{COUNT, Cluster};
 use crate::common::temp_dir;
 use crate::journal::Journal;
 use crate::link::LinkState;
-use crate::random::Random;
 use crate::store::{Store, StoreResponse};
 use crate::workload::nanoseconds;
 
@@ -29,7 +29,8 @@ fn stale_read_is_detected() {
 async fn scenario() {
     let folder = temp_dir();
     let journal = Arc::new(Journal::new());
-    let cluster = Cluster::start(folder.path(), Arc::clone(&journal), Random::new(0), None).await;
+    let cluster =
+        Cluster::start(folder.path(), Arc::clone(&journal), Rng::with_seed(0), None).await;
     let leader = cluster
         .leader()
         .await

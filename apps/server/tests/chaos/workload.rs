@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use fastrand::Rng;
 use littleraft_history::{Call, Content, Operation};
 use littleraft_launcher::client::Client;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use crate::journal::Journal;
-use crate::random::Random;
 use crate::store::{Store, StoreResponse, Value};
 
 const CLIENTS: u64 = 8;
@@ -48,7 +48,7 @@ pub struct Workload {
 }
 
 impl Workload {
-    pub fn start(servers: &[Client], journal: &Arc<Journal>, random: &mut Random) -> Self {
+    pub fn start(servers: &[Client], journal: &Arc<Journal>, rng: &mut Rng) -> Self {
         let observations = Arc::new(Mutex::new(Observations::default()));
         let stops = Arc::new(AtomicBool::new(false));
         let client = |number| {
@@ -56,10 +56,10 @@ impl Workload {
                 number,
                 written: 0,
                 servers: servers.to_vec(),
-                at: random.below(servers.len() as u64) as usize,
+                at: rng.usize(..servers.len()),
                 last: Content(None),
                 journal: Arc::clone(journal),
-                random: random.branch(),
+                rng: rng.fork(),
                 observations: Arc::clone(&observations),
             };
             tokio::spawn(caller.call_until(Arc::clone(&stops)))
@@ -84,9 +84,9 @@ impl Workload {
 }
 
 /// Returns one of the registers that are in use at this time.
-fn register(elapsed: Duration, random: &mut Random) -> String {
+fn register(elapsed: Duration, rng: &mut Rng) -> String {
     let generation = elapsed.as_secs() / REGISTERS_TIME.as_secs();
-    format!("register/{generation:03}/{}", random.below(REGISTERS))
+    format!("register/{generation:03}/{}", rng.u64(..REGISTERS))
 }
 
 struct Caller {
@@ -98,31 +98,31 @@ struct Caller {
     /// compare-and-swap requests, so that they have a chance to succeed.
     last: Content,
     journal: Arc<Journal>,
-    random: Random,
+    rng: Rng,
     observations: Arc<Mutex<Observations>>,
 }
 
 impl Caller {
     async fn call_until(mut self, stops: Arc<AtomicBool>) {
         while !stops.load(Ordering::Relaxed) {
-            if self.random.chance(SWITCH_PERMILLE) {
+            if self.rng.u64(..1000) < SWITCH_PERMILLE {
                 self.switch_server();
             }
-            match self.random.below(10) {
+            match self.rng.u64(..10) {
                 0 => self.keep().await,
                 _ => self.operate().await,
             }
-            let pause = self.random.between(PAUSE_MS.0, PAUSE_MS.1);
+            let pause = self.rng.u64(PAUSE_MS.0..=PAUSE_MS.1);
             tokio::time::sleep(Duration::from_millis(pause)).await;
         }
     }
 
     fn switch_server(&mut self) {
-        self.at = self.random.below(self.servers.len() as u64) as usize;
+        self.at = self.rng.usize(..self.servers.len());
     }
 
     fn store(&mut self) -> Store {
-        let patience = self.random.between(TIMEOUT_MS.0, TIMEOUT_MS.1);
+        let patience = self.rng.u64(TIMEOUT_MS.0..=TIMEOUT_MS.1);
         let client = self.servers[self.at].clone();
         Store::new(client, Duration::from_millis(patience))
     }
@@ -147,9 +147,9 @@ impl Caller {
     }
 
     async fn operate(&mut self) {
-        let key = register(self.journal.elapsed(), &mut self.random);
+        let key = register(self.journal.elapsed(), &mut self.rng);
         let call = self.any_call();
-        let returns_previous = self.random.chance(500);
+        let returns_previous = self.rng.bool();
         let called = self.journal.elapsed();
         let answer = self.store().call(&key, call, returns_previous).await;
         let ended = self.journal.elapsed();
@@ -176,7 +176,7 @@ impl Caller {
     }
 
     fn any_call(&mut self) -> Call {
-        match self.random.below(10) {
+        match self.rng.u64(..10) {
             0..4 => Call::Get,
             4..7 => Call::Put {
                 value: self.new_value(),

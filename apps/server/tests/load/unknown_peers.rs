@@ -23,9 +23,10 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Returns malformed input to send to the ports: handshakes for other protocol versions, truncated
 /// handshakes, and arbitrary data.
 fn garbage() -> Vec<Vec<u8>> {
-    let noise = (0..100_000_u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8);
+    let mut noise = vec![0; 100_000];
+    fastrand::Rng::with_seed(1).fill(&mut noise);
     vec![
-        noise.collect(),
+        noise,
         vec![0xff; 64 << 10],
         vec![0; 64 << 10],
         b"GET / HTTP/1.1\r\nHost: x\r\n".to_vec(),

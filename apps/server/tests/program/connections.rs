@@ -7,6 +7,7 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use bytes::Bytes;
+use fastrand::Rng;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
 use littleraft_test_support::{eventually_async, until};
@@ -17,7 +18,6 @@ use tonic::transport::Channel;
 use crate::common::Server;
 use crate::common::hostile::HTTP_2;
 use crate::common::timeouts::{self, block_on};
-use crate::random::Random;
 
 const FILES: usize = 200;
 /// The number of connections to open. It exceeds the open file limit, but the excess connections
@@ -258,13 +258,13 @@ fn malformed_frames_close_only_their_connection() {
         // HPACK index 0 is invalid.
         let mut stream = send(&frame(HEADERS, b"\x80"));
         while read_frame(&mut stream).0 != GOAWAY {}
-        let mut random = Random::new(1);
+        let mut rng = Rng::with_seed(1);
         for _ in 0..300 {
             let mut frames = Vec::new();
             for _ in 0..20 {
-                let length = random.below(60);
-                let payload: Vec<u8> = (0..length).map(|_| random.next() as u8).collect();
-                frames.extend(frame(random.below(11) as u8, &payload));
+                let length = rng.u64(..60);
+                let payload: Vec<u8> = (0..length).map(|_| rng.u8(..)).collect();
+                frames.extend(frame(rng.u8(..11), &payload));
             }
             let mut stream = send(&frames);
             let _ = stream.shutdown(Shutdown::Write);

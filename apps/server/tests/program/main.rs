@@ -45,9 +45,6 @@ mod migration;
 mod page;
 mod permissions;
 mod private_files;
-#[allow(dead_code)] // shared with another test
-#[path = "../chaos/random.rs"]
-mod random;
 mod random_differential;
 mod range_stream;
 mod recover;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fastrand::Rng;
 use littleraft_api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use littleraft_api::mvccpb::KeyValue;
 
@@ -43,35 +44,23 @@ impl Model {
     }
 }
 
-/// A small pseudorandom generator. The seed is printed when a run fails.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 >> 11) % bound
-    }
-
-    fn key(&mut self) -> String {
-        format!("k{}", self.below(12))
-    }
+fn random_key(rng: &mut Rng) -> String {
+    format!("k{}", rng.u8(..12))
 }
 
-fn step(driven: &mut TestStore, model: &mut Model, random: &mut Random) {
+fn step(driven: &mut TestStore, model: &mut Model, rng: &mut Rng) {
     let (mut contents, revision) = model.newest();
-    match random.below(10) {
+    match rng.u64(..10) {
         0..5 => {
-            let key = random.key();
+            let key = random_key(rng);
             let value = format!("v{revision}");
             driven.apply(put(&key, &value)).unwrap();
             model.put(&mut contents, &key, &value, revision);
             model.history.push(contents);
         }
         5 | 6 => {
-            let from = random.key();
-            let to = random.key();
+            let from = random_key(rng);
+            let to = random_key(rng);
             driven.apply(Kind::DeleteRange(delete(&from, &to))).unwrap();
             let before = contents.len();
             contents.retain(|key, _| *key < from || *key >= to);
@@ -80,8 +69,8 @@ fn step(driven: &mut TestStore, model: &mut Model, random: &mut Random) {
             }
         }
         7 => {
-            let keys = [random.key(), format!("other{}", random.below(3))];
-            let gone = format!("third{}", random.below(2));
+            let keys = [random_key(rng), format!("other{}", rng.u64(..3))];
+            let gone = format!("third{}", rng.u64(..2));
             let mut success = Vec::new();
             success.push(op(Request::RequestDeleteRange(delete(&gone, ""))));
             contents.remove(&gone);
@@ -97,7 +86,7 @@ fn step(driven: &mut TestStore, model: &mut Model, random: &mut Random) {
             model.history.push(contents);
         }
         8 => {
-            let at = random.below(revision as u64 + 2) as i64;
+            let at = rng.i64(0..revision + 2);
             let answer = driven.apply(compact(at)).map(drop);
             let expected = if at <= model.compacted {
                 Err(Rejection::Compacted)
@@ -113,13 +102,13 @@ fn step(driven: &mut TestStore, model: &mut Model, random: &mut Random) {
     }
 }
 
-fn check(driven: &TestStore, model: &Model, random: &mut Random) {
+fn check(driven: &TestStore, model: &Model, rng: &mut Rng) {
     let newest = model.history.len() as i64 - 1;
-    let revision = random.below(newest as u64 + 2) as i64;
-    let sort_target = random.below(5) as i32;
-    let sort_order = random.below(3) as i32;
-    let limit = random.below(6) as i64;
-    let min_mod_revision = if random.below(3) == 0 { newest / 2 } else { 0 };
+    let revision = rng.i64(0..newest + 2);
+    let sort_target = rng.i32(0..5);
+    let sort_order = rng.i32(0..3);
+    let limit = rng.i64(0..6);
+    let min_mod_revision = if rng.u64(..3) == 0 { newest / 2 } else { 0 };
     let request = RangeRequest {
         revision,
         sort_target,
@@ -178,7 +167,7 @@ fn check(driven: &TestStore, model: &Model, random: &mut Random) {
 #[test]
 fn random_operations_agree_with_the_model() {
     for seed in 1..=60_u64 {
-        let mut random = Random(0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(seed));
+        let mut rng = Rng::with_seed(seed);
         let mut driven = TestStore::in_memory();
         let mut model = Model {
             history: vec![BTreeMap::new(), BTreeMap::new()],
@@ -186,8 +175,8 @@ fn random_operations_agree_with_the_model() {
         };
         println!("seed {seed}");
         for _ in 0..150 {
-            step(&mut driven, &mut model, &mut random);
-            check(&driven, &model, &mut random);
+            step(&mut driven, &mut model, &mut rng);
+            check(&driven, &model, &mut rng);
         }
         let bytes = snapshot_of(&driven);
         let mut restored = TestStore::in_memory();

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fastrand::Rng;
 use littleraft_launcher::client::Client;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::journal::Journal;
-use crate::random::Random;
 
 /// Switches to a random server after a failure.
 pub struct FailoverClient {
-    pub random: Random,
+    pub rng: Rng,
     servers: Vec<Client>,
     at: usize,
     journal: Arc<Journal>,
@@ -24,11 +24,11 @@ impl FailoverClient {
         servers: &[Client],
         journal: &Arc<Journal>,
         end: &CancellationToken,
-        mut random: Random,
+        mut rng: Rng,
     ) -> Self {
         Self {
-            at: random.below(servers.len() as u64) as usize,
-            random,
+            at: rng.usize(..servers.len()),
+            rng,
             servers: servers.to_vec(),
             journal: Arc::clone(journal),
             end: end.clone(),
@@ -50,7 +50,7 @@ impl FailoverClient {
     }
 
     pub fn switch_server(&mut self) {
-        self.at = self.random.below(self.servers.len() as u64) as usize;
+        self.at = self.rng.usize(..self.servers.len());
     }
 
     /// Passes `answer` through, switching servers if it is an error.
@@ -63,7 +63,7 @@ impl FailoverClient {
 
     /// Sleeps for a random time between `least` and `most` milliseconds.
     pub async fn pause(&mut self, least: u64, most: u64) {
-        let time = self.random.between(least, most);
+        let time = self.rng.u64(least..=most);
         tokio::time::sleep(Duration::from_millis(time)).await;
     }
 }

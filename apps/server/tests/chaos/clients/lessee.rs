@@ -45,7 +45,7 @@ pub async fn rent(mut failover_client: FailoverClient, number: usize) -> Vec<Lea
 
 /// Grants a lease and attaches `key`. Returns `None` unless both steps are confirmed.
 async fn begin(failover_client: &mut FailoverClient, key: String) -> Option<(i64, Lease)> {
-    let ttl = failover_client.random.between(TTL.0, TTL.1) as i64;
+    let ttl = failover_client.rng.u64(TTL.0..=TTL.1) as i64;
     let sent = failover_client.now();
     let granted = grant(&failover_client.server(), ttl).await;
     let granted = failover_client.check_response(granted).ok()?;
@@ -71,7 +71,7 @@ async fn begin(failover_client: &mut FailoverClient, key: String) -> Option<(i64
 
 /// Renews the lease a few times, and polls its key until it is deleted.
 async fn live(failover_client: &mut FailoverClient, id: i64, lease: &mut Lease) {
-    let mut renewals = failover_client.random.below(RENEWALS_MAX + 1);
+    let mut renewals = failover_client.rng.u64(..RENEWALS_MAX + 1);
     let mut renew_at = lease.next_renewal(failover_client);
     while lease.gone.is_none() {
         if renewals > 0 && failover_client.now() >= renew_at {
@@ -116,7 +116,7 @@ async fn look(failover_client: &mut FailoverClient, lease: &mut Lease) {
 
 impl Lease {
     fn next_renewal(&self, failover_client: &mut FailoverClient) -> Duration {
-        let percent = failover_client.random.between(RENEWED_AT.0, RENEWED_AT.1) as u32;
+        let percent = failover_client.rng.u64(RENEWED_AT.0..=RENEWED_AT.1) as u32;
         self.renewed.0 + self.ttl * percent / 100
     }
 }

@@ -54,8 +54,9 @@ pub async fn hold_and_write(mut failover_client: FailoverClient) -> Vec<Held> {
 async fn hold(failover_client: &mut FailoverClient, key: Bytes, guard: i64, held: &mut Vec<Held>) {
     write(failover_client, &key, guard, held).await;
     match failover_client
-        .random
-        .pick(&[End::Unlock, End::Die, End::Sleep])
+        .rng
+        .choice([End::Unlock, End::Die, End::Sleep])
+        .unwrap()
     {
         End::Unlock => unlock(failover_client, key).await,
         End::Die => {}

@@ -12,13 +12,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fastrand::Rng;
 use littleraft_launcher::client::{Client, Outcome};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::{Cluster, RECOVERY_TIMEOUT};
 use crate::journal::Journal;
-use crate::random::Random;
 use crate::rules::fencing::Held;
 use crate::rules::leases::{Beat, Lease};
 use crate::rules::watches::Event;
@@ -52,10 +52,10 @@ pub struct Clients {
 }
 
 impl Clients {
-    pub fn start(servers: &[Client], journal: &Arc<Journal>, random: &mut Random) -> Self {
+    pub fn start(servers: &[Client], journal: &Arc<Journal>, rng: &mut Rng) -> Self {
         let end = CancellationToken::new();
         let goal = Arc::new(Goal::default());
-        let mut failover_client = || FailoverClient::new(servers, journal, &end, random.branch());
+        let mut failover_client = || FailoverClient::new(servers, journal, &end, rng.fork());
         Self {
             watchers: (0..WATCHERS)
                 .map(|_| tokio::spawn(watcher::watch_all(failover_client(), Arc::clone(&goal))))

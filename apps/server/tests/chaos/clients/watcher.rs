@@ -53,7 +53,7 @@ pub async fn watch_all(
 ) -> Result<Vec<Event>, String> {
     let mut received = Vec::new();
     while !goal.is_reached(newest(&received)) {
-        let answers = failover_client.random.between(1, ANSWERS_MAX);
+        let answers = failover_client.rng.u64(1..=ANSWERS_MAX);
         listen(&failover_client.server(), &mut received, answers, &goal).await?;
         failover_client.switch_server();
         failover_client.pause(0, 50).await;

@@ -2,6 +2,7 @@
 //! affect each other.
 
 use bytes::Bytes;
+use fastrand::Rng;
 use littleraft_api::etcdserverpb::compare::TargetUnion;
 use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{
@@ -11,7 +12,6 @@ use littleraft_api::etcdserverpb::{
 };
 
 use super::step::Step;
-use crate::random::Random;
 
 const KEYS: &[&str] = &["a", "ab", "b", "c"];
 const ENDS: &[&str] = &["", "", "", "b", "c", "d", "a", "\0"];
@@ -25,60 +25,60 @@ const OPERATIONS: u64 = 4;
 const DEPTH: u64 = 2;
 
 pub struct Generator {
-    pub random: Random,
+    pub rng: Rng,
     /// The newest revision.
     pub newest: i64,
 }
 
 impl Generator {
     pub fn step(&mut self) -> Step {
-        match self.random.below(100) {
+        match self.rng.u64(..100) {
             0..25 => Step::Put(self.put()),
             25..33 => Step::Delete(self.delete()),
             33..60 => Step::Txn(self.txn(0)),
             60..78 => Step::Range(self.range()),
             78..80 => Step::Compact(self.compact()),
             80..84 => Step::Grant(LeaseGrantRequest {
-                id: self.random.pick(&LEASES[..3]),
-                ttl: self.random.between(TTL.0, TTL.1) as i64,
+                id: *self.rng.choice(&LEASES[..3]).unwrap(),
+                ttl: self.rng.u64(TTL.0..=TTL.1) as i64,
             }),
             84..86 => Step::Revoke(LeaseRevokeRequest { id: self.lease() }),
             86..88 => Step::KeepAlive(LeaseKeepAliveRequest { id: self.lease() }),
             88..91 => Step::TimeToLive(LeaseTimeToLiveRequest {
                 id: self.lease(),
-                keys: self.random.chance(700),
+                keys: self.rng.f64() < 0.7,
             }),
             91 => Step::Leases,
             92..98 => Step::Watch(self.watch()),
-            _ => Step::Cancel(self.random.below(12) as i64),
+            _ => Step::Cancel(self.rng.i64(0..12)),
         }
     }
 
     fn key(&mut self) -> Bytes {
-        match self.random.below(50) {
+        match self.rng.u64(..50) {
             0 => Bytes::new(),
             1 => "\0".into(),
-            _ => self.random.pick(KEYS).into(),
+            _ => (*self.rng.choice(KEYS).unwrap()).into(),
         }
     }
 
     fn end(&mut self) -> Bytes {
-        self.random.pick(ENDS).into()
+        (*self.rng.choice(ENDS).unwrap()).into()
     }
 
     fn lease(&mut self) -> i64 {
-        self.random.pick(LEASES)
+        *self.rng.choice(LEASES).unwrap()
     }
 
     /// Returns a recent revision, or occasionally a future one.
     fn revision(&mut self) -> i64 {
-        let ago = self.random.below(20) as i64 - 2;
+        let ago = self.rng.i64(0..20) - 2;
         (self.newest - ago).max(0)
     }
 
     /// Returns a revision with a probability of `permille` thousandths, and otherwise 0.
     fn revision_in(&mut self, permille: u64) -> i64 {
-        if self.random.chance(permille) {
+        if self.rng.u64(..1000) < permille {
             self.revision()
         } else {
             0
@@ -86,25 +86,21 @@ impl Generator {
     }
 
     fn range(&mut self) -> RangeRequest {
-        let sort_order = self.random.below(3) as i32;
-        let sort_target = self.random.below(5) as i32;
+        let sort_order = self.rng.i32(0..3);
+        let sort_target = self.rng.i32(0..5);
         // If a sort target is given without a sort order, etcd applies the limit before sorting,
         // contrary to its documentation.
         let has_limit = sort_order != 0 || sort_target == 0;
         RangeRequest {
             key: self.key(),
             range_end: self.end(),
-            limit: if has_limit {
-                self.random.below(4) as i64
-            } else {
-                0
-            },
+            limit: if has_limit { self.rng.i64(0..4) } else { 0 },
             revision: self.revision_in(250),
             sort_order,
             sort_target,
-            serializable: self.random.chance(300),
-            keys_only: self.random.chance(150),
-            count_only: self.random.chance(100),
+            serializable: self.rng.f64() < 0.3,
+            keys_only: self.rng.f64() < 0.15,
+            count_only: self.rng.f64() < 0.1,
             min_mod_revision: self.revision_in(100),
             max_mod_revision: self.revision_in(100),
             min_create_revision: self.revision_in(100),
@@ -113,20 +109,20 @@ impl Generator {
     }
 
     fn put(&mut self) -> PutRequest {
-        let ignore_value = self.random.chance(120);
-        let ignore_lease = self.random.chance(120);
+        let ignore_value = self.rng.f64() < 0.12;
+        let ignore_lease = self.rng.f64() < 0.12;
         // Occasionally generate an invalid combination.
-        let has_value = !ignore_value || self.random.chance(50);
-        let has_lease = self.random.chance(300) && (!ignore_lease || self.random.chance(100));
+        let has_value = !ignore_value || self.rng.f64() < 0.05;
+        let has_lease = self.rng.f64() < 0.3 && (!ignore_lease || self.rng.f64() < 0.1);
         PutRequest {
             key: self.key(),
             value: if has_value {
-                self.random.pick(VALUES).into()
+                (*self.rng.choice(VALUES).unwrap()).into()
             } else {
                 Bytes::new()
             },
             lease: if has_lease { self.lease() } else { 0 },
-            prev_kv: self.random.chance(500),
+            prev_kv: self.rng.bool(),
             ignore_value,
             ignore_lease,
         }
@@ -136,7 +132,7 @@ impl Generator {
         DeleteRangeRequest {
             key: self.key(),
             range_end: self.end(),
-            prev_kv: self.random.chance(500),
+            prev_kv: self.rng.bool(),
         }
     }
 
@@ -144,21 +140,21 @@ impl Generator {
         let revision = self.revision();
         CompactionRequest {
             revision,
-            physical: self.random.chance(500),
+            physical: self.rng.bool(),
         }
     }
 
     fn compare(&mut self) -> Compare {
-        let target = self.random.below(5);
+        let target = self.rng.u64(..5);
         let union = match target {
-            0 => TargetUnion::Version(self.random.below(4) as i64),
+            0 => TargetUnion::Version(self.rng.i64(0..4)),
             1 => TargetUnion::CreateRevision(self.revision_in(700)),
             2 => TargetUnion::ModRevision(self.revision_in(700)),
-            3 => TargetUnion::Value(self.random.pick(VALUES).into()),
+            3 => TargetUnion::Value((*self.rng.choice(VALUES).unwrap()).into()),
             _ => TargetUnion::Lease(self.lease()),
         };
         Compare {
-            result: self.random.below(4) as i32,
+            result: self.rng.i32(0..4),
             target: target as i32,
             key: self.key(),
             range_end: self.end(),
@@ -168,19 +164,19 @@ impl Generator {
 
     fn txn(&mut self, depth: u64) -> TxnRequest {
         TxnRequest {
-            compare: (0..self.random.below(3)).map(|_| self.compare()).collect(),
+            compare: (0..self.rng.u64(..3)).map(|_| self.compare()).collect(),
             success: self.branch(depth),
             failure: self.branch(depth),
         }
     }
 
     fn branch(&mut self, depth: u64) -> Vec<RequestOp> {
-        let count = self.random.below(OPERATIONS);
+        let count = self.rng.u64(..OPERATIONS);
         (0..count).map(|_| self.operation(depth)).collect()
     }
 
     fn operation(&mut self, depth: u64) -> RequestOp {
-        let request = match self.random.below(if depth < DEPTH { 10 } else { 8 }) {
+        let request = match self.rng.u64(..if depth < DEPTH { 10 } else { 8 }) {
             0..3 => Request::RequestRange(self.range()),
             3..6 => Request::RequestPut(self.put()),
             6..8 => {
@@ -201,16 +197,16 @@ impl Generator {
 
     fn watch(&mut self) -> WatchCreateRequest {
         let start_revision = self.revision_in(600);
-        let filters = [0, 1].into_iter().filter(|_| self.random.chance(150));
+        let filters = [0, 1].into_iter().filter(|_| self.rng.f64() < 0.15);
         WatchCreateRequest {
             filters: filters.collect(),
             key: self.key(),
             range_end: self.end(),
             start_revision,
-            progress_notify: self.random.chance(200),
-            prev_kv: self.random.chance(500),
+            progress_notify: self.rng.f64() < 0.2,
+            prev_kv: self.rng.bool(),
             watch_id: 0,
-            fragment: self.random.chance(200),
+            fragment: self.rng.f64() < 0.2,
         }
     }
 }

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use crate::common::Server;
 use crate::common::timeouts;
-use crate::random::Random;
+use fastrand::Rng;
 use generate::Generator;
 use littleraft_test_support::skipped;
 use shrink::{shrink, simplify};
@@ -81,7 +81,7 @@ fn run_scenario(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Optio
 /// Runs the scenario for `seed`.
 fn run_random(etcd: &Path, seed: u64) -> Option<Difference> {
     let mut generate = Generator {
-        random: Random::new(seed),
+        rng: Rng::with_seed(seed),
         newest: 0,
     };
     let mut left = STEPS;
