@@ -16,7 +16,7 @@ type Outcome = Result<(), Status>;
 pub struct ReadBarrier {
     /// The next group. Invariant: its confirmation has not started, because an earlier confirmation
     /// could miss a write that was acknowledged before the read (thesis §6.4).
-    waiting: Arc<Mutex<Vec<Sender<Outcome>>>>,
+    pending: Arc<Mutex<Vec<Sender<Outcome>>>>,
 }
 
 impl ReadBarrier {
@@ -28,10 +28,10 @@ impl ReadBarrier {
         F: Future<Output = Outcome> + Send + 'static,
     {
         let (sender, outcome) = oneshot::channel();
-        let mut waiting = self.waiting.lock();
-        waiting.push(sender);
-        if waiting.len() == 1 {
-            drop(waiting);
+        let mut pending = self.pending.lock();
+        pending.push(sender);
+        if pending.len() == 1 {
+            drop(pending);
             tokio::spawn(self.clone().confirm_group(confirm));
         }
         async { outcome.await.unwrap_or_else(|_| Err(stopped())) }
@@ -40,7 +40,7 @@ impl ReadBarrier {
     async fn confirm_group(self, confirm: impl Future<Output = Outcome>) {
         // Let the other runnable requests join the group.
         yield_now().await;
-        let group = std::mem::take(&mut *self.waiting.lock());
+        let group = std::mem::take(&mut *self.pending.lock());
         let outcome = confirm.await;
         for read in group {
             // Sending fails only if the read was canceled.

@@ -33,7 +33,7 @@ pub enum DirError {
         "{} contains etcd data, which this server cannot read; use another --data-dir, and \
          migrate with `etcdctl snapshot save` and `little-raft snapshot restore`", .0.display()
     )]
-    OfEtcd(PathBuf),
+    EtcdData(PathBuf),
     /// The directory cannot be accessed.
     #[error("cannot use the data directory {}: {source}; {}", path.display(), remedy(source))]
     Io {
@@ -45,15 +45,15 @@ pub enum DirError {
 }
 
 /// Returns a hint for resolving an I/O error, worded like the hints of the write-ahead log.
-pub(crate) fn remedy(refused: &io::Error) -> &'static str {
-    if let Some(Errno::NOLCK | Errno::NOSYS | Errno::NOTSUP) = Errno::from_io_error(refused) {
+pub(crate) fn remedy(error: &io::Error) -> &'static str {
+    if let Some(Errno::NOLCK | Errno::NOSYS | Errno::NOTSUP) = Errno::from_io_error(error) {
         return "the file system lacks a required feature, such as file locks; put --data-dir on \
              a local disk";
     }
-    if is_out_of_files(refused) {
+    if is_out_of_files(error) {
         return "raise the limit on open files (`ulimit -n`)";
     }
-    match refused.kind() {
+    match error.kind() {
         ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
             "check its owner and permissions"
         }
@@ -97,7 +97,7 @@ pub(crate) fn token_key_file(data_dir: &Path) -> PathBuf {
 /// bootstrap an empty cluster.
 pub(crate) fn check_layout(data_dir: &Path) -> Result<(), DirError> {
     if data_dir.join("member").exists() && !has_log(data_dir) {
-        Err(DirError::OfEtcd(data_dir.into()))
+        Err(DirError::EtcdData(data_dir.into()))
     } else {
         Ok(())
     }
@@ -112,31 +112,31 @@ pub(crate) fn claim(data_dir: &Path, is_witness: bool) -> Result<(), DirError> {
         source,
     };
     check_layout(data_dir)?;
-    make(data_dir).map_err(failed)?;
-    let mark = data_dir.join("witness");
+    create_dir(data_dir).map_err(failed)?;
+    let marker = data_dir.join("witness");
     match is_witness {
         true if store_file(data_dir).exists() => Err(DirError::HasData(data_dir.into())),
-        true if mark.exists() => Ok(()),
-        true => write(&mark, WITNESS_MARKER).map_err(failed),
-        false if mark.exists() => Err(DirError::IsWitness(data_dir.into())),
-        false => make(&state_dir(data_dir)).map_err(failed),
+        true if marker.exists() => Ok(()),
+        true => write(&marker, WITNESS_MARKER).map_err(failed),
+        false if marker.exists() => Err(DirError::IsWitness(data_dir.into())),
+        false => create_dir(&state_dir(data_dir)).map_err(failed),
     }
 }
 
 /// Durably creates a directory and its missing parents. As in etcd, only the owner has access.
-pub(crate) fn make(dir: &Path) -> io::Result<()> {
+pub(crate) fn create_dir(dir: &Path) -> io::Result<()> {
     RealDisk.create_dir(dir)
 }
 
 /// Creates a private directory in the staging area of a restore, which syncs it. Missing parents
 /// are not created, because a signal handler may just have removed them.
-pub(crate) fn make_staged(dir: &Path) -> io::Result<()> {
+pub(crate) fn create_staged_dir(dir: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(dir)
 }
 
 /// Returns options that open a file or create it with owner-only permissions. The permissions
 /// matter because the parent directory may be accessible to other users.
-pub(crate) fn private() -> OpenOptions {
+pub(crate) fn private_options() -> OpenOptions {
     let mut options = File::options();
     options.read(true).write(true).create(true).mode(0o600);
     options
@@ -147,13 +147,13 @@ pub(crate) fn private() -> OpenOptions {
 pub(crate) fn create(path: &Path) -> io::Result<File> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-        _ => private().create_new(true).open(path),
+        _ => private_options().create_new(true).open(path),
     }
 }
 
 /// Writes and syncs a small file with owner-only permissions, creating its directory if necessary.
 pub(crate) fn write(path: &Path, text: &str) -> io::Result<()> {
-    path.parent().map_or(Ok(()), make)?;
+    path.parent().map_or(Ok(()), create_dir)?;
     let mut file = create(path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()
@@ -182,14 +182,14 @@ mod tests {
     fn data_dir_is_owner_only() {
         let parent = tempfile::tempdir().expect("temp dir should be writable");
         let dir = parent.path().join("data");
-        make(&dir).expect("temp dir should be writable");
+        create_dir(&dir).expect("temp dir should be writable");
         let mode = fs::metadata(&dir).map(|metadata| metadata.permissions().mode() & 0o777);
         assert_eq!(mode.ok(), Some(0o700));
     }
 
     #[test]
     fn parent_that_is_a_file_is_reported() {
-        let error = make(Path::new("/dev/null/data")).unwrap_err();
+        let error = create_dir(Path::new("/dev/null/data")).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::NotADirectory);
     }
 }

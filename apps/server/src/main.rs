@@ -59,29 +59,31 @@ fn main() -> ExitCode {
     let command = without_connection(command);
     let args = arguments(&command);
     let matches = command.clone().get_matches_from(args);
-    let line = match Cli::from_arg_matches(&matches) {
-        Ok(line) => line,
+    let cli = match Cli::from_arg_matches(&matches) {
+        Ok(cli) => cli,
         Err(error) => error.exit(),
     };
-    let connection = &line.connection;
-    match line.command {
-        Command::Serve(args) => end(serve::serve(&args), ServeError::exit_code),
-        Command::Recover(args) => end(recover::run(&args), RecoverError::exit_code),
-        Command::Client(command) => end(client::run(connection, command), ClientError::exit_code),
-        Command::Snapshot(command) => {
-            end(backup::run(connection, command), SnapshotError::exit_code)
+    let connection = &cli.connection;
+    match cli.command {
+        Command::Serve(args) => exit_code(serve::serve(&args), ServeError::exit_code),
+        Command::Recover(args) => exit_code(recover::run(&args), RecoverError::exit_code),
+        Command::Client(command) => {
+            exit_code(client::run(connection, command), ClientError::exit_code)
         }
-        Command::Archive(command) => end(
+        Command::Snapshot(command) => {
+            exit_code(backup::run(connection, command), SnapshotError::exit_code)
+        }
+        Command::Archive(command) => exit_code(
             backup::inspect(connection, command),
             SnapshotError::exit_code,
         ),
-        Command::Completion(args) => end(manual::print_completions(command, &args), failure),
-        Command::Manual(args) => end(manual::write_manual(command, &args), failure),
+        Command::Completion(args) => exit_code(manual::print_completions(command, &args), failure),
+        Command::Manual(args) => exit_code(manual::write_manual(command, &args), failure),
     }
 }
 
 /// Prints the error, if any, and returns the exit code.
-fn end<E: Display>(result: Result<(), E>, code: impl Fn(&E) -> ExitCode) -> ExitCode {
+fn exit_code<E: Display>(result: Result<(), E>, code: impl Fn(&E) -> ExitCode) -> ExitCode {
     let Err(error) = result else {
         return ExitCode::SUCCESS;
     };
@@ -108,10 +110,11 @@ fn arguments(command: &clap::Command) -> Vec<OsString> {
 fn without_connection(command: clap::Command) -> clap::Command {
     let shared = command.get_arguments().filter(|arg| arg.is_global_set());
     let hidden: Vec<clap::Arg> = shared.map(|arg| arg.clone().hide(true)).collect();
-    let hide =
-        |command: clap::Command, name| command.mut_subcommand(name, |own| own.args(hidden.clone()));
-    let apart = ["serve", "recover", "completion", "manual"];
-    let command = apart.into_iter().fold(command, hide);
+    let hide = |command: clap::Command, name| {
+        command.mut_subcommand(name, |subcommand| subcommand.args(hidden.clone()))
+    };
+    let offline = ["serve", "recover", "completion", "manual"];
+    let command = offline.into_iter().fold(command, hide);
     let command = command.mut_subcommand("snapshot", |snapshot| hide(snapshot, "restore"));
     command.mut_subcommand("archive", |archive| {
         ["list", "verify", "deletions"]

@@ -76,7 +76,7 @@ struct PeerMetrics {
     round_trips: HistogramVec,
     /// The metrics of each peer, cached because looking up a metric by label is slower than
     /// incrementing it.
-    known: RwLock<BTreeMap<ReplicaId, Arc<Peer>>>,
+    cache: RwLock<BTreeMap<ReplicaId, Arc<Peer>>>,
 }
 
 struct Peer {
@@ -99,28 +99,28 @@ impl Metrics {
     /// Registers the metrics of member `id`. If `is_extensive` is set, request latencies are
     /// recorded too.
     pub fn new(id: ReplicaId, is_extensive: bool) -> Arc<Self> {
-        let to = Registrar::for_process();
+        let registrar = Registrar::for_process();
         let version = ETCD_VERSION;
-        to.info_metric(
+        registrar.info_metric(
             "etcd_server_id",
             "The ID of this member.",
             "server_id",
             &format!("{id:x}"),
         );
-        to.info_metric(
+        registrar.info_metric(
             "etcd_server_version",
             "The etcd version reported to clients.",
             "server_version",
             version,
         );
         let minor = version.rsplit_once('.').map_or(version, |(minor, _)| minor);
-        to.info_metric(
+        registrar.info_metric(
             "etcd_cluster_version",
             "The cluster version.",
             "cluster_version",
             minor,
         );
-        let flushes = to.histograms(
+        let flushes = registrar.histograms(
             "etcd_disk_wal_fsync_duration_seconds",
             "Latency of writing and syncing the write-ahead log, in seconds.",
             &[],
@@ -128,49 +128,49 @@ impl Metrics {
             14,
         );
         Arc::new(Self {
-            calls: CallMetrics::new(&to, is_extensive),
-            peers: PeerMetrics::new(&to),
+            calls: CallMetrics::new(&registrar, is_extensive),
+            peers: PeerMetrics::new(&registrar),
             archive: Vec::from_iter(
                 ARCHIVE_GAUGES
                     .iter()
-                    .map(|gauge| to.gauge(gauge.name, gauge.help)),
+                    .map(|gauge| registrar.gauge(gauge.name, gauge.help)),
             ),
-            has_leader: to.gauge(
+            has_leader: registrar.gauge(
                 "etcd_server_has_leader",
                 "1 if this member has a leader, otherwise 0.",
             ),
-            is_leader: to.gauge(
+            is_leader: registrar.gauge(
                 "etcd_server_is_leader",
                 "1 if this member is the leader, otherwise 0.",
             ),
-            is_learner: to.gauge(
+            is_learner: registrar.gauge(
                 "etcd_server_is_learner",
                 "1 if this member is a learner, otherwise 0.",
             ),
-            leader_changes: to.counter(
+            leader_changes: registrar.counter(
                 "etcd_server_leader_changes_seen_total",
                 "Total number of leader changes seen.",
             ),
             leader: AtomicU64::new(0),
-            committed: to.gauge(
+            committed: registrar.gauge(
                 "etcd_server_proposals_committed_total",
                 "Index of the last committed entry.",
             ),
-            applied: to.gauge(
+            applied: registrar.gauge(
                 "etcd_server_proposals_applied_total",
                 "Index of the last applied entry.",
             ),
-            pending: to.gauge(
+            pending: registrar.gauge(
                 "etcd_server_proposals_pending",
                 "Current number of pending proposals.",
             ),
-            failed: to.counter(
+            failed: registrar.counter(
                 "etcd_server_proposals_failed_total",
                 "Total number of failed proposals.",
             ),
             store: OnceLock::new(),
             flushes: flushes.with_label_values::<&str>(&[]),
-            registry: to,
+            registry: registrar,
         })
     }
 
@@ -180,16 +180,17 @@ impl Metrics {
     ///
     /// Panics if a store is already registered.
     pub fn add_store(&self, reader: Reader, quota_bytes: u64) {
-        let to = &self.registry;
-        to.add(Ok(reader.commit_seconds()));
+        let registrar = &self.registry;
+        registrar.add(Ok(reader.commit_seconds()));
         let store = self.store.get_or_init(|| {
-            let quota = to.gauge("etcd_server_quota_backend_bytes", "Storage quota in bytes.");
+            let quota =
+                registrar.gauge("etcd_server_quota_backend_bytes", "Storage quota in bytes.");
             quota.set(signed(quota_bytes));
-            let size = to.gauge(
+            let size = registrar.gauge(
                 "etcd_mvcc_db_total_size_in_bytes",
                 "Size of the store in bytes, as limited by the quota.",
             );
-            let size_in_use = to.gauge(
+            let size_in_use = registrar.gauge(
                 "etcd_mvcc_db_total_size_in_use_in_bytes",
                 "Bytes in use in the store file.",
             );
@@ -197,11 +198,11 @@ impl Metrics {
                 reader: Mutex::default(),
                 size,
                 size_in_use,
-                file_size: to.gauge(
+                file_size: registrar.gauge(
                     "little_raft_store_file_size_bytes",
                     "Size of the store file in bytes.",
                 ),
-                keys: to.gauge("etcd_debugging_mvcc_keys_total", "Current number of keys."),
+                keys: registrar.gauge("etcd_debugging_mvcc_keys_total", "Current number of keys."),
             }
         });
         *store.reader.lock() = Some(reader);
@@ -275,7 +276,7 @@ impl Metrics {
     }
 
     /// Renders the metrics in the Prometheus text format.
-    pub fn page(&self, status: &Status) -> String {
+    pub fn render(&self, status: &Status) -> String {
         self.has_leader.set(status.leader.is_some().into());
         self.is_leader.set((status.state == State::Leader).into());
         self.is_learner.set(is_learner(status).into());
@@ -303,31 +304,31 @@ impl Metrics {
 }
 
 impl CallMetrics {
-    fn new(to: &Registrar, is_extensive: bool) -> Self {
+    fn new(registrar: &Registrar, is_extensive: bool) -> Self {
         let labels = ["grpc_type", "grpc_service", "grpc_method"];
         let with_code = [&labels[..], &["grpc_code"]].concat();
         let seconds = || {
             let help = "Latency of gRPC requests, in seconds.";
             let options = HistogramOpts::new("grpc_server_handling_seconds", help);
-            to.add(HistogramVec::new(options, &labels))
+            registrar.add(HistogramVec::new(options, &labels))
         };
         Self {
-            started: to.counters(
+            started: registrar.counters(
                 "grpc_server_started_total",
                 "Total number of gRPC requests started.",
                 &labels,
             ),
-            handled: to.counters(
+            handled: registrar.counters(
                 "grpc_server_handled_total",
                 "Total number of gRPC requests completed.",
                 &with_code,
             ),
             seconds: is_extensive.then(seconds),
-            received: to.counter(
+            received: registrar.counter(
                 "etcd_network_client_grpc_received_bytes_total",
                 "Total bytes received from gRPC clients.",
             ),
-            sent: to.counter(
+            sent: registrar.counter(
                 "etcd_network_client_grpc_sent_bytes_total",
                 "Total bytes sent to gRPC clients.",
             ),
@@ -336,40 +337,40 @@ impl CallMetrics {
 }
 
 impl PeerMetrics {
-    fn new(to: &Registrar) -> Self {
+    fn new(registrar: &Registrar) -> Self {
         Self {
-            sent: to.counters(
+            sent: registrar.counters(
                 "etcd_network_peer_sent_bytes_total",
                 "Total bytes sent to each peer.",
                 &["To"],
             ),
-            received: to.counters(
+            received: registrar.counters(
                 "etcd_network_peer_received_bytes_total",
                 "Total bytes received from each peer.",
                 &["From"],
             ),
-            failures: to.counters(
+            failures: registrar.counters(
                 "etcd_network_peer_sent_failures_total",
                 "Total number of send failures to each peer.",
                 &["To"],
             ),
-            round_trips: to.histograms(
+            round_trips: registrar.histograms(
                 "etcd_network_peer_round_trip_time_seconds",
                 "Round-trip time to each follower, in seconds.",
                 &["To"],
                 0.000_1,
                 16,
             ),
-            known: RwLock::default(),
+            cache: RwLock::default(),
         }
     }
 
     fn get(&self, id: ReplicaId) -> Arc<Peer> {
-        let known = self.known.read();
-        if let Some(peer) = known.get(&id) {
+        let cache = self.cache.read();
+        if let Some(peer) = cache.get(&id) {
             return Arc::clone(peer);
         }
-        drop(known);
+        drop(cache);
         let name = format!("{id:x}");
         let peer = Arc::new(Peer {
             sent: self.sent.with_label_values(&[&name]),
@@ -377,8 +378,8 @@ impl PeerMetrics {
             failures: self.failures.with_label_values(&[&name]),
             round_trips: self.round_trips.with_label_values(&[&name]),
         });
-        let mut known = self.known.write();
-        known.insert(id, Arc::clone(&peer));
+        let mut cache = self.cache.write();
+        cache.insert(id, Arc::clone(&peer));
         peer
     }
 }

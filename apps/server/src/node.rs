@@ -24,21 +24,21 @@ use crate::command::command::Kind;
 use crate::command::{Caller, CheckpointLeases, Command, Lease, to_unix_nanos};
 use crate::metrics::Metrics;
 use crate::status::{
-    members_error_status, no_leader, not_leader, rejected, stopped, timed_out,
-    transfer_took_too_long, unavailable_status,
+    members_error_status, no_leader, not_leader, rejected, stopped, timed_out, transfer_timed_out,
+    unavailable_status,
 };
 use crate::store::{
-    CommandResponse, LeaseAnswer, LeaseQuery, LeaseTime, Rejection, Store, encode, encode_for,
-    txn_cost,
+    CommandResponse, LeaseQuery, LeaseQueryResponse, LeaseTime, Rejection, Store, encode,
+    encode_for, txn_cost,
 };
 use crate::work::offload;
 
 /// How long a command that frees space is retried while the log's disk is full. A retry can succeed
 /// because the leader's store checks the disk every second and, if the disk is full, releases part
 /// of its reserved space for the log to use.
-const ROOM_TIMEOUT: Duration = Duration::from_secs(3);
+const SPACE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval between those retries.
-const ROOM_INTERVAL: Duration = Duration::from_millis(100);
+const SPACE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a membership change waits for a leader and for earlier changes to finish.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -98,8 +98,8 @@ impl Node {
         command: Kind,
     ) -> Result<CommandResponse, Status> {
         let may_nest = matches!(command, Kind::Txn(_));
-        let patience = if frees_space(&command) {
-            ROOM_TIMEOUT
+        let space_timeout = if frees_space(&command) {
+            SPACE_TIMEOUT
         } else {
             Duration::ZERO
         };
@@ -119,9 +119,9 @@ impl Node {
         let applied = loop {
             match self.replica.propose(command.clone()).await {
                 Err(ProposeError::Unavailable(Unavailable::DiskFull))
-                    if started_at.elapsed() < patience =>
+                    if started_at.elapsed() < space_timeout =>
                 {
-                    tokio::time::sleep(ROOM_INTERVAL).await;
+                    tokio::time::sleep(SPACE_INTERVAL).await;
                 }
                 applied => break applied,
             }
@@ -133,9 +133,9 @@ impl Node {
         let applied = applied.map_err(propose_error_status)?;
         let applied = applied.map_err(rejected)?;
         if applied.is_long() {
-            offload(|| applied.answer()).await
+            offload(|| applied.into_response()).await
         } else {
-            applied.answer().map_err(rejected)
+            applied.into_response().map_err(rejected)
         }
     }
 
@@ -154,23 +154,19 @@ impl Node {
         async { applied.await.map(drop) }
     }
 
-    /// Queries the leader for the TTLs of the leases in `ids`, in order. If `keeps_alive` is set,
+    /// Queries the leader for the TTLs of the leases in `ids`, in order. If `renew` is set,
     /// the leader also renews them.
     ///
     /// # Errors
     ///
     /// Returns an etcd-compatible status if no leader responds in time.
-    pub async fn lease_times(
-        &self,
-        ids: Vec<i64>,
-        keeps_alive: bool,
-    ) -> Result<Vec<LeaseTime>, Status> {
+    pub async fn lease_times(&self, ids: Vec<i64>, renew: bool) -> Result<Vec<LeaseTime>, Status> {
         let count = ids.len();
         let started_at = Instant::now();
-        let query = Bytes::from(LeaseQuery { ids, keeps_alive }.encode_to_vec());
+        let query = Bytes::from(LeaseQuery { ids, renew }.encode_to_vec());
         loop {
-            let answer = self.replica.query_leader(query.clone()).await;
-            let times = LeaseAnswer::decode(answer.map_err(read_error_status)?)
+            let response = self.replica.query_leader(query.clone()).await;
+            let times = LeaseQueryResponse::decode(response.map_err(read_error_status)?)
                 .unwrap_or_default()
                 .times;
             let checkpointed = times.iter().filter_map(|time| time.checkpointed);
@@ -178,7 +174,7 @@ impl Node {
                 remaining: 0,
                 ..lease
             }));
-            if keeps_alive && !leases.is_empty() {
+            if renew && !leases.is_empty() {
                 self.propose(Kind::CheckpointLeases(CheckpointLeases { leases }))
                     .await?;
             } else if times.len() == count && !times.iter().any(|time| time.is_pending) {
@@ -192,7 +188,7 @@ impl Node {
     }
 
     /// Waits until this replica is the leader and returns its term.
-    pub async fn leads(&self) -> u64 {
+    pub async fn wait_for_leadership(&self) -> u64 {
         match self
             .replica
             .status_when(|status| status.state == State::Leader)
@@ -206,9 +202,9 @@ impl Node {
 
     /// Waits until this replica is no longer the leader of `term`.
     pub async fn leadership_lost(&self, term: u64) {
-        let is_over =
+        let is_lost =
             move |status: &ReplicaStatus| (status.state, status.term) != (State::Leader, term);
-        drop(self.replica.status_when(is_over).await);
+        drop(self.replica.status_when(is_lost).await);
     }
 
     /// Returns the current cluster time in nanoseconds since the Unix epoch.
@@ -327,7 +323,7 @@ impl Node {
             Err(TransferError::TimedOut) if self.replica.status().stopped.is_some() => {
                 Err(stopped())
             }
-            Err(TransferError::TimedOut) => Err(transfer_took_too_long()),
+            Err(TransferError::TimedOut) => Err(transfer_timed_out()),
             Err(error) => Err(Status::failed_precondition(error.to_string())),
         }
     }
@@ -340,10 +336,10 @@ impl Node {
 
     /// Waits for a leadership or membership change, for at most `time`.
     pub async fn changed_or(&self, time: Duration) {
-        let seen = self.replica.status().revision;
+        let revision = self.replica.status().revision;
         let changed = self
             .replica
-            .status_when(move |status| status.revision > seen);
+            .status_when(move |status| status.revision > revision);
         drop(tokio::time::timeout(time, changed).await);
     }
 
@@ -375,7 +371,7 @@ impl Node {
         let replica = self.replica.clone();
         tokio::spawn(async move {
             let repairing = async {
-                until(&replica, |status| {
+                wait_for_status(&replica, |status| {
                     status.stopped.is_some() || replica.is_repairing()
                 })
                 .await;
@@ -429,7 +425,7 @@ fn frees_space(command: &Kind) -> bool {
 
 /// Waits for a status that satisfies `condition`, which may also depend on
 /// [`Replica::is_repairing`]. The condition must be true for a stopped replica.
-pub async fn until<M: RawStateMachine>(
+pub async fn wait_for_status<M: RawStateMachine>(
     replica: &Replica<M>,
     condition: impl Fn(&ReplicaStatus) -> bool,
 ) -> ReplicaStatus {

@@ -96,13 +96,14 @@ fn inspect_and_recover(args: &RecoverArgs) -> Result<(), RecoverError> {
         return Ok(print_consequences(&survivor, args)?);
     }
     let bump = args.bump.bump_revision;
-    let recover_with = |store: &Store, own| recover(dir, archive.as_ref(), bump, store, own);
+    let recover_with =
+        |store: &Store, store_revision| recover(dir, archive.as_ref(), bump, store, store_revision);
     // The store stays open, and therefore locked, until the recovery is complete.
     let recovered = if let Some(salvage) = salvage {
         // Remove the records last, so that a crash cannot leave an incomplete store in the old cluster.
-        let point = &salvage.point;
-        let store = empty_store_at(point.position)?;
-        let recovered = recover_with(&store, point.revision.unsigned_abs())?;
+        let checkpoint = &salvage.checkpoint;
+        let store = empty_store_at(checkpoint.position)?;
+        let recovered = recover_with(&store, checkpoint.revision.unsigned_abs())?;
         salvage.finish()?;
         recovered
     } else if file.exists() {
@@ -111,7 +112,7 @@ fn inspect_and_recover(args: &RecoverArgs) -> Result<(), RecoverError> {
     } else {
         recover_with(&empty_store_at(LogId::default())?, 0)?
     };
-    Ok(io::stdout().write_all(done(&recovered, dir).as_bytes())?)
+    Ok(io::stdout().write_all(success_message(&recovered, dir).as_bytes())?)
 }
 
 /// Returns a substitute for a store that cannot be opened, because a recovery only compares the
@@ -123,19 +124,19 @@ fn empty_store_at(position: LogId) -> io::Result<Store> {
     Ok(store)
 }
 
-/// Recovers the cluster, given the store and its `own` revision.
+/// Recovers the cluster, given the store and its `store_revision` revision.
 fn recover(
     dir: &Path,
     archive: Option<&Archive>,
     mut bump: u64,
     store: &Store,
-    own: u64,
+    store_revision: u64,
 ) -> Result<Recovered, CommonError> {
-    let _sign = progress::busy("recovering");
+    let _spinner = progress::busy("recovering");
     let mut recovery = Recovery::accept_data_loss().machine(store);
     if let Some(archive) = archive {
-        let Branch { id, revision } = archive.create_timeline(own, bump)?;
-        (recovery, bump) = (recovery.cluster_id(id.0), revision - own);
+        let Branch { id, revision } = archive.create_timeline(store_revision, bump)?;
+        (recovery, bump) = (recovery.cluster_id(id.0), revision - store_revision);
     }
     let recovery = recovery.first_command(bump::raise(bump));
     Ok(recover_cluster(dir, &recovery)?)
@@ -148,16 +149,16 @@ fn print_consequences(survivor: &Survivor, args: &RecoverArgs) -> io::Result<()>
         (amount != bump::BUMP).then(|| format!(" --bump-revision {amount}")),
     ];
     let flags: String = flags.into_iter().flatten().collect();
-    let more = format!(
+    let extra = format!(
         "- revisions are bumped by {amount}, above any that other members may have served; earlier \
          revisions are marked compacted\n"
     );
     let command = "little-raft recover";
     args.options
-        .print_consequences(survivor, command, &flags, &more)
+        .print_consequences(survivor, command, &flags, &extra)
 }
 
-fn done(recovered: &Recovered, dir: &Path) -> String {
+fn success_message(recovered: &Recovered, dir: &Path) -> String {
     format!(
         "recovered: {:x} is the only member of cluster {:x} now, and has kept its entire log\n\
          Start it with its previous flags; the recorded membership overrides --initial-cluster:\n  \

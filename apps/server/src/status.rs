@@ -76,7 +76,7 @@ fn change_rejected(error: ChangeError) -> Status {
         ChangeError::AlreadyMember(_) => member_exists(),
         ChangeError::AddressInUse(_, _) => peer_urls_exist(),
         ChangeError::NoVoters => not_enough_started(),
-        ChangeError::Lagging(..) => lags(),
+        ChangeError::Lagging(..) => learner_not_ready(),
         ChangeError::NoQuorum(_) | ChangeError::Unconfirmed => unhealthy(),
         error => {
             let text = MembersError::Rejected(error).to_string();
@@ -129,13 +129,13 @@ statuses! {
     /// The member is already a voter.
     not_a_learner: FailedPrecondition "can only promote a learner member";
     /// The learner has not caught up.
-    lags: FailedPrecondition "can only promote a learner member which is in sync with leader";
+    learner_not_ready: FailedPrecondition "can only promote a learner member which is in sync with leader";
     /// This replica is not the leader.
     not_leader: FailedPrecondition "not leader";
     /// The transfer target is not a voter.
     bad_transferee: FailedPrecondition "bad leader transferee";
     /// The transfer target is a witness, which has no data.
-    witness_cant_lead: FailedPrecondition "bad leader transferee: a witness cannot become leader";
+    witness_not_eligible: FailedPrecondition "bad leader transferee: a witness cannot become leader";
     /// No name was given for the new witness, and a witness cannot publish its own name.
     unnamed_witness: InvalidArgument "a witness requires a name";
     /// Alarms cannot be raised manually.
@@ -145,10 +145,10 @@ statuses! {
     /// The downgrade target is not the previous minor version.
     bad_downgrade_version: InvalidArgument "invalid downgrade target version";
     /// etcd cannot read this server's store.
-    cant_downgrade: FailedPrecondition "etcd cannot read this server's data; export it with `little-raft snapshot save \
+    downgrade_unsupported: FailedPrecondition "etcd cannot read this server's data; export it with `little-raft snapshot save \
          --format etcd`";
     /// The transfer target did not catch up in time.
-    transfer_took_too_long: Unavailable "request timed out, leader transfer took too long";
+    transfer_timed_out: Unavailable "request timed out, leader transfer took too long";
 }
 
 fn auth_code(rejection: AuthRejection) -> Code {

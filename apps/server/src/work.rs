@@ -91,22 +91,22 @@ impl WorkQueues {
 pub async fn offload<T: Send + 'static>(
     read: impl FnOnce() -> Result<T, Rejection> + Send + 'static,
 ) -> Result<T, Status> {
-    static TURNS: Semaphore = Semaphore::const_new(SHORT_READS_MAX);
-    let turn = TURNS
+    static PERMITS: Semaphore = Semaphore::const_new(SHORT_READS_MAX);
+    let permit = PERMITS
         .acquire()
         .await
         .expect("semaphore should never be closed");
-    on_thread(turn, read).await?.map_err(rejected)
+    on_thread(permit, read).await?.map_err(rejected)
 }
 
 /// Runs `work` on a blocking thread. The permit is moved to that thread, because the thread keeps
 /// running even if the caller cancels the request.
 async fn on_thread<T: Send + 'static>(
-    turn: impl Send + 'static,
+    permit: impl Send + 'static,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
     let done = tokio::task::spawn_blocking(move || {
-        let _turn = turn;
+        let _permit = permit;
         work()
     });
     done.await.map_err(|_| stopped())
@@ -124,25 +124,25 @@ pub struct Origin {
 /// A fair queue that serves client IP addresses in round-robin order, and likewise the connections
 /// from each address.
 pub struct Queue {
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// One FIFO lock per connection and one per IP address. A request must acquire the locks of its
     /// connection and its address before it waits for a permit, so at most one request per address
     /// is waiting for a permit at any time.
-    lines: Mutex<HashMap<Line, Weak<tokio::sync::Mutex<()>>>>,
+    locks: Mutex<HashMap<LockKey, Weak<tokio::sync::Mutex<()>>>>,
 }
 
 #[derive(PartialEq, Eq, Hash)]
-enum Line {
+enum LockKey {
     Connection(u64),
     Address(Option<IpAddr>),
 }
 
 impl Queue {
-    /// Creates a queue with `turns` concurrent permits.
-    pub fn new(turns: usize) -> Self {
+    /// Creates a queue with `permits` concurrent permits.
+    pub fn new(permits: usize) -> Self {
         Self {
-            turns: Arc::new(Semaphore::new(turns)),
-            lines: Mutex::default(),
+            permits: Arc::new(Semaphore::new(permits)),
+            locks: Mutex::default(),
         }
     }
 
@@ -156,25 +156,25 @@ impl Queue {
         origin: Origin,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
-        on_thread(self.turn(origin).await, work).await
+        on_thread(self.acquire(origin).await, work).await
     }
 
     /// Waits for a permit, which is released on drop.
-    pub async fn turn(&self, origin: Origin) -> OwnedSemaphorePermit {
-        let _connection = self.first_of(Line::Connection(origin.connection)).await;
-        let _address = self.first_of(Line::Address(origin.address)).await;
-        let turn = Arc::clone(&self.turns).acquire_owned().await;
-        turn.expect("semaphore should never be closed")
+    pub async fn acquire(&self, origin: Origin) -> OwnedSemaphorePermit {
+        let _connection = self.lock(LockKey::Connection(origin.connection)).await;
+        let _address = self.lock(LockKey::Address(origin.address)).await;
+        let permit = Arc::clone(&self.permits).acquire_owned().await;
+        permit.expect("semaphore should never be closed")
     }
 
-    fn first_of(&self, line: Line) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
-        let mut lines = self.lines.lock();
-        if lines.len() == lines.capacity() {
-            lines.retain(|_, line| line.strong_count() > 0);
+    fn lock(&self, line: LockKey) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
+        let mut locks = self.locks.lock();
+        if locks.len() == locks.capacity() {
+            locks.retain(|_, line| line.strong_count() > 0);
         }
-        let known = lines.entry(line).or_default();
-        let line = known.upgrade().unwrap_or_default();
-        *known = Arc::downgrade(&line);
+        let weak = locks.entry(line).or_default();
+        let line = weak.upgrade().unwrap_or_default();
+        *weak = Arc::downgrade(&line);
         line.lock_owned()
     }
 }
@@ -195,7 +195,7 @@ mod tests {
 
     /// Enqueues one request for each origin, in order, and returns how many requests are served
     /// before the last request.
-    async fn before_the_last(origins: Vec<Origin>) -> usize {
+    async fn position_of_last(origins: Vec<Origin>) -> usize {
         let queue = Queue::new(1);
         let order = Mutex::new(Vec::new());
         let last = origins.len() - 1;
@@ -203,7 +203,7 @@ mod tests {
         let order = &order;
         let clients = origins.into_iter().enumerate();
         join_all(clients.map(|(number, origin)| async move {
-            let _turn = queue.turn(origin).await;
+            let _permit = queue.acquire(origin).await;
             order.lock().push(number);
             tokio::task::yield_now().await;
         }))
@@ -215,23 +215,23 @@ mod tests {
     #[tokio::test]
     async fn busy_connection_does_not_starve_others() {
         let origins = [vec![origin(1, 1); 20], vec![origin(1, 2)]].concat();
-        assert!(before_the_last(origins).await <= 3);
+        assert!(position_of_last(origins).await <= 3);
     }
 
     #[tokio::test]
     async fn busy_address_does_not_starve_others() {
         let origins = (1..=20).map(|connection| origin(1, connection));
-        assert!(before_the_last(origins.chain([origin(2, 21)]).collect()).await <= 3);
+        assert!(position_of_last(origins.chain([origin(2, 21)]).collect()).await <= 3);
     }
 
     #[tokio::test]
     async fn canceled_work_is_never_started() {
         let queue = Queue::new(1);
         let (started, has_started) = std::sync::mpsc::channel();
-        let turn = queue.turn(origin(1, 1)).await;
-        let left = queue.run(origin(1, 2), move || started.send(()));
-        assert!(left.now_or_never().is_none());
-        drop(turn);
+        let permit = queue.acquire(origin(1, 1)).await;
+        let canceled = queue.run(origin(1, 2), move || started.send(()));
+        assert!(canceled.now_or_never().is_none());
+        drop(permit);
         has_started
             .recv()
             .expect_err("work should have been dropped");

@@ -80,7 +80,7 @@ fn put_latency_during_long_requests_is_comparable_to_etcd() {
     };
     block_on(async {
         let etcd = longest_waits(Server::etcd(Path::new(&etcd))).await;
-        let ours = longest_waits(Server::ours_with_long_timeout(&[])).await;
+        let ours = longest_waits(Server::single_with_long_timeout(&[])).await;
         println!("maximum latency during reads and deletion: etcd {etcd:?}, ours {ours:?}");
         assert!((0..2).all(|at| ours[at] <= 3 * etcd[at].max(NOISE)));
     });
@@ -89,8 +89,8 @@ fn put_latency_during_long_requests_is_comparable_to_etcd() {
 /// Returns the maximum put latency during reads and during a deletion.
 async fn longest_waits(server: Server) -> [Duration; 2] {
     fill(&server).await;
-    let beside_reads = longest_put(&server, sort(&server)).await;
-    [beside_reads, longest_put(&server, delete(&server)).await]
+    let during_reads = longest_put(&server, sort(&server)).await;
+    [during_reads, longest_put(&server, delete(&server)).await]
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn hanging_collector_does_not_delay_shutdown() {
         let address = free_address();
         let silent = tokio::net::TcpListener::bind(address).await;
         let silent = silent.expect("port should be free");
-        let mut server = Server::ours_with(&[
+        let mut server = Server::single_with(&[
             "--enable-distributed-tracing",
             "--distributed-tracing-sampling-rate=1000000",
             &format!("--distributed-tracing-address={address}"),

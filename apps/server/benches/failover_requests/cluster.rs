@@ -18,19 +18,24 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub enum Fault {
     Killed,
     Paused,
-    CutOff,
-    HandingOver,
+    Partitioned,
+    Transfer,
 }
 
 impl Fault {
-    pub const ALL: [Self; 4] = [Self::Killed, Self::Paused, Self::CutOff, Self::HandingOver];
+    pub const ALL: [Self; 4] = [
+        Self::Killed,
+        Self::Paused,
+        Self::Partitioned,
+        Self::Transfer,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Killed => "killed",
             Self::Paused => "paused",
-            Self::CutOff => "cut off",
-            Self::HandingOver => "handing over",
+            Self::Partitioned => "cut off",
+            Self::Transfer => "handing over",
         }
     }
 }
@@ -47,19 +52,19 @@ impl FaultyCluster {
     /// keep accepting connections after its member has been killed, which would distort the
     /// results.
     pub async fn start(product: &Product, fault: Fault, parent: &Path) -> Self {
-        let has_relays = fault == Fault::CutOff;
-        let group = [(); 3].map(|()| {
+        let has_relays = fault == Fault::Partitioned;
+        let members = [(); 3].map(|()| {
             if has_relays {
                 Addresses::behind_relay()
             } else {
                 Addresses::free()
             }
         });
-        let cluster = Cluster::start(product, &group, parent);
+        let cluster = Cluster::start(product, &members, parent);
         let mut relays = Relays::default();
         if has_relays {
             let pids = [0, 1, 2].map(|member| cluster.servers[member].pid());
-            for (addresses, pid) in group.into_iter().zip(pids) {
+            for (addresses, pid) in members.into_iter().zip(pids) {
                 relays.add(addresses, pid, pids).await;
             }
         }
@@ -102,10 +107,10 @@ impl FaultyCluster {
         match self.fault {
             Fault::Killed => self.cluster.servers[leader].kill(),
             Fault::Paused => self.cluster.servers[leader].pause(),
-            Fault::CutOff => self
+            Fault::Partitioned => self
                 .relays
-                .cut_off(Some(self.cluster.servers[leader].pid())),
-            Fault::HandingOver => {
+                .partition(Some(self.cluster.servers[leader].pid())),
+            Fault::Transfer => {
                 let moved = self.cluster.clients[leader].move_leader(successor).await;
                 moved.expect("leadership transfer should succeed");
             }
@@ -117,15 +122,15 @@ impl FaultyCluster {
         match self.fault {
             Fault::Killed => self.cluster.servers[member].restart(),
             Fault::Paused => self.cluster.servers[member].resume(),
-            Fault::CutOff => {
-                let alone = status(&self.cluster.clients[member]).await;
+            Fault::Partitioned => {
+                let isolated = status(&self.cluster.clients[member]).await;
                 assert!(
-                    !names_successor(&alone, id(&alone)),
+                    !names_successor(&isolated, id(&isolated)),
                     "traffic leaked through the partition"
                 );
-                self.relays.cut_off(None);
+                self.relays.partition(None);
             }
-            Fault::HandingOver => {}
+            Fault::Transfer => {}
         }
     }
 }

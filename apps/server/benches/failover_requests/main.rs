@@ -18,7 +18,7 @@ use littleraft_launcher::Product;
 use round::{Load, Round};
 
 /// The maximum time by which a request's latency may exceed the duration of the election.
-const BEYOND_ELECTION: Duration = Duration::from_secs(1);
+const LATENCY_SLACK: Duration = Duration::from_secs(1);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
@@ -51,7 +51,7 @@ async fn main() -> ExitCode {
 }
 
 fn meets_bar(round: &Round) -> bool {
-    round.failed == 0 && round.wrong_keys == 0 && round.longest < round.election + BEYOND_ELECTION
+    round.failed == 0 && round.wrong_keys == 0 && round.longest < round.election + LATENCY_SLACK
 }
 
 /// Runs all rounds for one fault on a new cluster, and prints their table row.
@@ -61,10 +61,10 @@ async fn measure(product: &Product, fault: Fault, options: &Options) -> Vec<Roun
         clients: options.or("--clients", 64),
         pause: Duration::from_millis(options.or("--pause-ms", 10)),
     };
-    let mut three = FaultyCluster::start(product, fault, &dir).await;
+    let mut cluster = FaultyCluster::start(product, fault, &dir).await;
     let mut rounds = Vec::new();
     for number in 0..options.or("--rounds", 20) {
-        let round = round::run(&mut three, load, &format!("{number}/")).await;
+        let round = round::run(&mut cluster, load, &format!("{number}/")).await;
         eprintln!("{}, {}: {round:?}", product.name, fault.name());
         rounds.push(round);
     }
@@ -80,8 +80,8 @@ async fn measure(product: &Product, fault: Fault, options: &Options) -> Vec<Roun
 fn cells(rounds: &[Round]) -> String {
     let sum = |pick: fn(&Round) -> u64| rounds.iter().map(pick).sum::<u64>();
     let millis = |pick: fn(&Round) -> Duration| {
-        let each = rounds.iter().map(|round| pick(round).as_secs_f64() * 1e3);
-        Spread::of(&each.collect::<Vec<_>>())
+        let values = rounds.iter().map(|round| pick(round).as_secs_f64() * 1e3);
+        Spread::of(&values.collect::<Vec<_>>())
     };
     let versions = match (
         sum(|round| round.wrong_keys),

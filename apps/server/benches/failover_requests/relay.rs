@@ -18,21 +18,21 @@ use tokio::task::{JoinSet, spawn_blocking};
 #[derive(Default)]
 pub struct Relays {
     /// The ID of the partitioned process.
-    cut_off: watch::Sender<Option<u32>>,
+    partitioned: watch::Sender<Option<u32>>,
     listeners: JoinSet<()>,
 }
 
 impl Relays {
     /// Adds a relay in front of the process `acceptor`. The relay forwards connections from the
-    /// processes in `group`.
-    pub async fn add(&mut self, addresses: Addresses, acceptor: u32, group: [u32; 3]) {
+    /// processes in `members`.
+    pub async fn add(&mut self, addresses: Addresses, acceptor: u32, members: [u32; 3]) {
         let listener = TcpListener::bind(addresses.advertised).await;
         let listener = listener.expect("port should be free");
         let relay = Relay {
             addresses,
             acceptor,
-            group,
-            cut_off: self.cut_off.subscribe(),
+            pids: members,
+            partitioned: self.partitioned.subscribe(),
         };
         self.listeners.spawn(async move {
             loop {
@@ -48,8 +48,8 @@ impl Relays {
 
     /// Holds back all traffic to and from `process`, or ends the partition if `process` is `None`.
     /// When the partition ends, the held data is delivered in order, as it would be with TCP.
-    pub fn cut_off(&self, process: Option<u32>) {
-        self.cut_off.send_replace(process);
+    pub fn partition(&self, process: Option<u32>) {
+        self.partitioned.send_replace(process);
     }
 }
 
@@ -57,30 +57,30 @@ impl Relays {
 struct Relay {
     addresses: Addresses,
     acceptor: u32,
-    group: [u32; 3],
-    cut_off: watch::Receiver<Option<u32>>,
+    pids: [u32; 3],
+    partitioned: watch::Receiver<Option<u32>>,
 }
 
 impl Relay {
     async fn serve(self, mut near: TcpStream) -> io::Result<()> {
         let ports = (near.peer_addr()?.port(), near.local_addr()?.port());
-        let dialer = spawn_blocking(move || owner(ports, self.group)).await?;
+        let dialer = spawn_blocking(move || owner(ports, self.pids)).await?;
         let dialer = dialer.ok_or(io::ErrorKind::NotConnected)?;
         self.connected_to(dialer).await?;
-        let mut far = TcpStream::connect(self.addresses.peer).await?;
+        let mut upstream = TcpStream::connect(self.addresses.peer).await?;
         near.set_nodelay(true)?;
-        far.set_nodelay(true)?;
+        upstream.set_nodelay(true)?;
         let (from_dialer, to_dialer) = near.split();
-        let (from_acceptor, to_acceptor) = far.split();
+        let (from_acceptor, to_acceptor) = upstream.split();
         tokio::select! {
-            ended = self.carry(dialer, from_dialer, to_acceptor) => ended,
-            ended = self.carry(dialer, from_acceptor, to_dialer) => ended,
+            ended = self.forward(dialer, from_dialer, to_acceptor) => ended,
+            ended = self.forward(dialer, from_acceptor, to_dialer) => ended,
         }
     }
 
     /// Forwards one direction of a connection. During a partition, the end of the stream is held
     /// back too.
-    async fn carry(
+    async fn forward(
         &self,
         dialer: u32,
         mut from: ReadHalf<'_>,
@@ -101,8 +101,8 @@ impl Relay {
     async fn connected_to(&self, dialer: u32) -> io::Result<()> {
         let is_open =
             |process: &Option<u32>| *process != Some(dialer) && *process != Some(self.acceptor);
-        let mut cut_off = self.cut_off.clone();
-        let opened = cut_off.wait_for(is_open).await;
+        let mut partitioned = self.partitioned.clone();
+        let opened = partitioned.wait_for(is_open).await;
         opened.map(drop).map_err(io::Error::other)
     }
 }
@@ -115,8 +115,8 @@ fn owner((local, remote): (u16, u16), processes: [u32; 3]) -> Option<u32> {
     let sockets = fs::read_to_string("/proc/net/tcp").expect("/proc/net/tcp should be readable");
     let socket = sockets.lines().find_map(|line| {
         let columns: Vec<&str> = line.split_whitespace().collect();
-        let is_it = columns[1].ends_with(&local) && columns[2].ends_with(&remote);
-        is_it.then(|| format!("socket:[{}]", columns[9]))
+        let is_match = columns[1].ends_with(&local) && columns[2].ends_with(&remote);
+        is_match.then(|| format!("socket:[{}]", columns[9]))
     })?;
     processes.into_iter().find(|process| {
         let files = fs::read_dir(format!("/proc/{process}/fd"));

@@ -39,10 +39,10 @@ pub struct Round {
 
 /// The request statistics of one client.
 #[derive(Default)]
-struct Calls {
+struct RequestStats {
     key: String,
     acknowledged: u64,
-    refused: u64,
+    rejected: u64,
     unknown: u64,
     longest: Duration,
 }
@@ -55,9 +55,9 @@ struct Progress {
 
 /// Runs a round on keys that start with `prefix`. The cluster is healthy before and after the
 /// round.
-pub async fn run(three: &mut FaultyCluster, load: Load, prefix: &str) -> Round {
-    let leader = three.healthy_leader().await;
-    let remaining = three.clients_without(leader);
+pub async fn run(cluster: &mut FaultyCluster, load: Load, prefix: &str) -> Round {
+    let leader = cluster.healthy_leader().await;
+    let remaining = cluster.clients_without(leader);
     let progress = Arc::new(Progress {
         started: Barrier::new(load.clients + 1),
         is_elected: AtomicBool::new(false),
@@ -71,12 +71,12 @@ pub async fn run(three: &mut FaultyCluster, load: Load, prefix: &str) -> Round {
     progress.started.wait().await;
     tokio::time::sleep(WARM_UP).await;
 
-    let election = three.depose(leader).await;
+    let election = cluster.depose(leader).await;
     progress.is_elected.store(true, Relaxed);
     let clients = tokio::time::timeout(TIMEOUT, writing.join_all()).await;
     let clients = clients.expect("new leader should accept writes");
-    three.repair(leader).await;
-    three.healthy_leader().await;
+    cluster.repair(leader).await;
+    cluster.healthy_leader().await;
 
     let mut round = Round {
         election,
@@ -93,10 +93,15 @@ pub async fn run(three: &mut FaultyCluster, load: Load, prefix: &str) -> Round {
 
 /// Writes to one key repeatedly, and stops once the cluster acknowledges a put that was sent after
 /// the election. Failed puts are not retried.
-async fn write(client: Client, key: String, pause: Duration, progress: Arc<Progress>) -> Calls {
-    let mut calls = Calls {
+async fn write(
+    client: Client,
+    key: String,
+    pause: Duration,
+    progress: Arc<Progress>,
+) -> RequestStats {
+    let mut calls = RequestStats {
         key,
-        ..Calls::default()
+        ..RequestStats::default()
     };
     calls.put(&client).await;
     progress.started.wait().await;
@@ -109,7 +114,7 @@ async fn write(client: Client, key: String, pause: Duration, progress: Arc<Progr
     }
 }
 
-impl Calls {
+impl RequestStats {
     /// Sends one put, and returns whether it was acknowledged. The client's timeout is longer than
     /// the servers' request timeout.
     async fn put(&mut self, client: &Client) -> bool {
@@ -118,7 +123,7 @@ impl Calls {
         self.longest = self.longest.max(started_at.elapsed());
         match outcome {
             Outcome::Acknowledged { .. } => self.acknowledged += 1,
-            Outcome::Rejected | Outcome::Unsent => self.refused += 1,
+            Outcome::Rejected | Outcome::Unsent => self.rejected += 1,
             Outcome::Unknown { .. } => self.unknown += 1,
         }
         matches!(outcome, Outcome::Acknowledged { .. })
@@ -126,8 +131,8 @@ impl Calls {
 }
 
 impl Round {
-    fn add(&mut self, calls: &Calls, version: u64) {
-        let failed = calls.refused + calls.unknown;
+    fn add(&mut self, calls: &RequestStats, version: u64) {
+        let failed = calls.rejected + calls.unknown;
         self.calls += calls.acknowledged + failed;
         self.failed += failed;
         self.longest = self.longest.max(calls.longest);

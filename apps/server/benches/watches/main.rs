@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tonic::Streaming;
 
 use common::{compare, key};
-use side::Side;
+use side::Target;
 
 /// The number of connections shared by all clients.
 const CONNECTIONS: usize = 16;
@@ -43,20 +43,20 @@ async fn main() -> ExitCode {
     let keys = options.or("--keys", 1_000_000);
     let watches = options.or("--watches", 10_000);
     let mut report = Report::new("watches", &options);
-    let start = |product| Side::start(&product, &common::parent_dir(&options));
-    let sides = Vec::from_iter(common::products(&options).into_iter().map(start));
-    let mut delays = Vec::from_iter(sides.iter().map(|side| (side.name, Vec::new())));
+    let start = |product| Target::start(&product, &common::parent_dir(&options));
+    let targets = Vec::from_iter(common::products(&options).into_iter().map(start));
+    let mut delays = Vec::from_iter(targets.iter().map(|target| (target.name, Vec::new())));
     for _ in 0..rounds {
-        for (side, (_, delays)) in sides.iter().zip(&mut delays) {
-            delays.push(delay(side, watchers, writes).await);
+        for (target, (_, delays)) in targets.iter().zip(&mut delays) {
+            delays.push(delay(target, watchers, writes).await);
         }
     }
     let target = Some(Bound::AtMost(1.0));
     compare(&mut report, "median", "ms", &delays, |d| d.median, target);
     compare(&mut report, "p99", "ms", &delays, |d| d.p99, target);
     let mut mib = Vec::new();
-    for side in &sides {
-        mib.push((side.name, vec![memory(side, keys, watches).await]));
+    for target in &targets {
+        mib.push((target.name, vec![memory(target, keys, watches).await]));
     }
     let target = Some(Bound::AtMost(0.5));
     compare(&mut report, "memory", "MiB", &mib, |mib| *mib, target);
@@ -65,14 +65,14 @@ async fn main() -> ExitCode {
 
 /// Measures watch latency. Each write is sent only after all watchers have received the previous
 /// write.
-async fn delay(side: &Side, watchers: usize, writes: usize) -> Delays {
+async fn delay(target: &Target, watchers: usize, writes: usize) -> Delays {
     let started_at = Instant::now();
     let received = Arc::new(Semaphore::new(0));
     let mut listening = JoinSet::new();
-    for answers in open(side, watchers, |_| ("event/".into(), "event0".into())).await {
-        listening.spawn(listen(answers, writes, started_at, Arc::clone(&received)));
+    for responses in open(target, watchers, |_| ("event/".into(), "event0".into())).await {
+        listening.spawn(listen(responses, writes, started_at, Arc::clone(&received)));
     }
-    let mut kv = side.kv().await;
+    let mut kv = target.kv().await;
     for _ in 0..writes {
         let sent = started_at.elapsed().as_nanos() as u64;
         let put = PutRequest {
@@ -95,16 +95,16 @@ async fn delay(side: &Side, watchers: usize, writes: usize) -> Delays {
 /// Returns the latency of each watch event. The latency is computed from the event's value, which
 /// holds the time at which the write was sent.
 async fn listen(
-    mut answers: Streaming<WatchResponse>,
+    mut responses: Streaming<WatchResponse>,
     count: usize,
     started_at: Instant,
     received: Arc<Semaphore>,
 ) -> Vec<f64> {
     let mut millis = Vec::new();
     while millis.len() < count {
-        let answer = answers.message().await.expect("watch should succeed");
+        let response = responses.message().await.expect("watch should succeed");
         let now = started_at.elapsed().as_nanos() as u64;
-        for event in answer.expect("watch stream should stay open").events {
+        for event in response.expect("watch stream should stay open").events {
             let value = event.kv.expect("event should have a key").value;
             let sent =
                 u64::from_le_bytes(value[..].try_into().expect("value should be a timestamp"));
@@ -117,13 +117,13 @@ async fn listen(
 
 /// Opens `count` watches, each on its own stream, and waits until all are established.
 async fn open(
-    side: &Side,
+    target: &Target,
     count: usize,
     range: fn(usize) -> (String, String),
 ) -> Vec<Streaming<WatchResponse>> {
     let mut opening = JoinSet::new();
     for connection in 0..CONNECTIONS {
-        let client = side.watch_client().await;
+        let client = target.watch_client().await;
         opening.spawn(async move {
             let mut opened = Vec::new();
             for number in (connection..count).step_by(CONNECTIONS) {
@@ -136,9 +136,9 @@ async fn open(
 }
 
 /// Returns the server's memory use in MiB with this many keys and watches.
-async fn memory(side: &Side, keys: usize, watches: usize) -> f64 {
-    common::populate(side.member, keys, |_| vec![b'v'; VALUE_BYTES]).await;
-    let _watches = open(side, watches, |number| (key(number), String::new())).await;
+async fn memory(target: &Target, keys: usize, watches: usize) -> f64 {
+    common::populate(target.member, keys, |_| vec![b'v'; VALUE_BYTES]).await;
+    let _watches = open(target, watches, |number| (key(number), String::new())).await;
     tokio::time::sleep(REST).await;
-    side.memory_mib()
+    target.memory_mib()
 }

@@ -14,19 +14,19 @@ use tonic::transport::Channel;
 use crate::common::connect;
 
 /// A single-member cluster.
-pub struct Side {
+pub struct Target {
     pub name: &'static str,
     server: Server,
     pub member: Addresses,
 }
 
-impl Side {
+impl Target {
     pub fn start(product: &Product, parent: &Path) -> Self {
-        let own = Addresses::free();
+        let member = Addresses::free();
         Self {
             name: product.name,
-            server: Server::start(product, own, &[own], parent),
-            member: own,
+            server: Server::start(product, member, &[member], parent),
+            member,
         }
     }
 
@@ -58,8 +58,8 @@ pub async fn watch(
     // The request stream must end, because dropping the responses would otherwise not cancel the
     // watch, and each round would add to the watchers of the previous rounds.
     let requests = once(WatchRequest { request_union });
-    let answers = client.watch(requests).await.expect("watch should succeed");
-    let mut answers = answers.into_inner();
-    answers.message().await.expect("watch should succeed");
-    answers
+    let responses = client.watch(requests).await.expect("watch should succeed");
+    let mut responses = responses.into_inner();
+    responses.message().await.expect("watch should succeed");
+    responses
 }

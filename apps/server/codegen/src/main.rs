@@ -29,9 +29,9 @@ fn main() -> ExitCode {
         ("src/command/generated", generate_commands),
     ] {
         let committed = Path::new(committed);
-        let fresh = tempfile::tempdir().expect("temp dir should be writable");
-        generate(fresh.path());
-        let generated = files(fresh.path());
+        let out_dir = tempfile::tempdir().expect("temp dir should be writable");
+        generate(out_dir.path());
+        let generated = files(out_dir.path());
         if files(committed) == generated {
             continue;
         }
@@ -55,16 +55,16 @@ fn generate_api(into: &Path) {
     let files = protox::compile(API_PROTOS, [API]);
     let files = files.unwrap_or_else(|error| panic!("{error}"));
     // The gateway reads these descriptors. Write one field per line, without comments.
-    let mut described = files.clone();
-    for file in &mut described.file {
+    let mut descriptors = files.clone();
+    for file in &mut descriptors.file {
         file.source_code_info = None;
     }
-    let described = serde_json::to_string(&described.transcode_to_dynamic());
-    let described = described
+    let descriptors = serde_json::to_string(&descriptors.transcode_to_dynamic());
+    let descriptors = descriptors
         .expect("descriptors should serialize")
         .replace("},{", "},\n{")
         + "\n";
-    fs::write(into.join("descriptors.json"), described).expect("file should be writable");
+    fs::write(into.join("descriptors.json"), descriptors).expect("file should be writable");
     tonic_prost_build::configure()
         .codec_path("crate::SmallCodec")
         .bytes(".")

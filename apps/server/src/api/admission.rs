@@ -18,17 +18,17 @@ impl Api {
     ///
     /// Returns an error if there is no leader or the caller is not authorized to use the method.
     pub(super) async fn authorize(&self, request: &Parts) -> Result<Caller, Status> {
-        self.update_login(request);
+        self.update_auth_state(request);
         match request.uri.path() {
             // Methods that report this member's health must work while the cluster is unavailable.
             path if path.starts_with("/grpc.health.v1.Health/") => {}
             "/etcdserverpb.Maintenance/Status" => self.node.wait_for_auth_state().await?,
-            _ if requires_leader(&request.headers) && self.endings.is_leaderless() => {
+            _ if requires_leader(&request.headers) && self.terminator.is_leaderless() => {
                 return Err(no_leader());
             }
             _ => self.node.catch_up().await?,
         }
-        self.update_login(request);
+        self.update_auth_state(request);
         let caller = self.identify(request)?;
         if !manages_cluster(request.uri.path()) {
             return Ok(caller);

@@ -64,7 +64,10 @@ impl Auth for Api {
         if !auth.enabled {
             return Err(rejected(AuthRejection::NotEnabled.into()));
         }
-        if self.log_in(&connection, &auth, &name, password).await? {
+        if self
+            .verify_password(&connection, &auth, &name, password)
+            .await?
+        {
             Ok(Response::new(AuthenticateResponse {
                 header,
                 token: self.token(&auth, &name).await?,
@@ -83,7 +86,7 @@ impl Auth for Api {
         let password = std::mem::take(&mut added.password);
         added.hashed_password = match added.options {
             Some(options) if options.no_password => String::new(),
-            _ => self.hashed(origin, password).await?,
+            _ => self.hash_password(origin, password).await?,
         };
         let header = self.manage(request, Kind::AddUser).await?;
         Ok(Response::new(AuthUserAddResponse { header }))
@@ -97,9 +100,9 @@ impl Auth for Api {
         let changed = request.get_mut();
         let password = std::mem::take(&mut changed.password);
         changed.hashed_password = if password.is_empty() {
-            given_hash(&changed.hashed_password)?
+            decode_hash(&changed.hashed_password)?
         } else {
-            self.hashed(origin, password).await?
+            self.hash_password(origin, password).await?
         };
         let header = self.manage(request, Kind::ChangePassword).await?;
         Ok(Response::new(AuthUserChangePasswordResponse { header }))
@@ -142,8 +145,8 @@ impl Auth for Api {
         let caller = caller(&request);
         let (header, AuthRoleGetRequest { role }) = self.sync_auth_state(request).await?;
         let auth = self.reader.auth();
-        let own = auth.user(&caller.user).map(|user| &user.roles[..]);
-        if !own.unwrap_or_default().contains(&role) {
+        let own_roles = auth.user(&caller.user).map(|user| &user.roles[..]);
+        if !own_roles.unwrap_or_default().contains(&role) {
             self.check_root(&caller)?;
         }
         let found = auth.role(&role).ok_or(AuthRejection::RoleNotFound);
@@ -152,7 +155,7 @@ impl Auth for Api {
             .permissions
             .clone();
         if role == ROOT {
-            perm = vec![everything()];
+            perm = vec![full_access()];
         }
         Ok(Response::new(AuthRoleGetResponse { header, perm }))
     }
@@ -243,7 +246,7 @@ impl Api {
     /// # Errors
     ///
     /// Returns an error if the server is shutting down.
-    pub(crate) async fn log_in(
+    pub(crate) async fn verify_password(
         &self,
         connection: &Connection,
         auth: &Users,
@@ -257,11 +260,11 @@ impl Api {
         let exists = hash.is_some();
         let hash = hash.unwrap_or_else(|| DUMMY_HASH.into());
         let verify = move || bcrypt::verify(password, &hash).unwrap_or(false);
-        let is_user = self.work.passwords.run(connection.origin, verify).await? && exists;
-        if is_user {
-            connection.login.succeed();
+        let is_valid = self.work.passwords.run(connection.origin, verify).await? && exists;
+        if is_valid {
+            connection.auth_state.mark_authenticated();
         }
-        Ok(is_user)
+        Ok(is_valid)
     }
 
     /// Proposes a command that changes users, roles or permissions.
@@ -288,7 +291,7 @@ impl Api {
     }
 
     /// Hashes a password, so that it never reaches the log or the store in plaintext.
-    async fn hashed(&self, origin: Origin, password: String) -> Result<String, Status> {
+    async fn hash_password(&self, origin: Origin, password: String) -> Result<String, Status> {
         if password.len() > PASSWORD_BYTES_MAX {
             return Err(Status::unknown("bcrypt: password length exceeds 72 bytes"));
         }
@@ -300,7 +303,7 @@ impl Api {
 }
 
 /// Decodes a base64 password hash computed by the client. An empty hash matches no password.
-fn given_hash(encoded: &str) -> Result<String, Status> {
+fn decode_hash(encoded: &str) -> Result<String, Status> {
     let hash = BASE64_STANDARD.decode(encoded).ok();
     let hash = hash.and_then(|hash| String::from_utf8(hash).ok());
     hash.ok_or_else(|| {
@@ -308,7 +311,7 @@ fn given_hash(encoded: &str) -> Result<String, Status> {
     })
 }
 
-fn everything() -> Permission {
+fn full_access() -> Permission {
     Permission {
         perm_type: Type::Readwrite.into(),
         key: Bytes::new(),
@@ -324,7 +327,7 @@ mod tests {
     /// faster response would reveal that the user does not exist.
     #[test]
     fn dummy_hash_is_a_valid_bcrypt_hash() {
-        let is_right = bcrypt::verify("", DUMMY_HASH);
-        assert!(matches!(is_right, Ok(false)), "{is_right:?}");
+        let verified = bcrypt::verify("", DUMMY_HASH);
+        assert!(matches!(verified, Ok(false)), "{verified:?}");
     }
 }

@@ -30,12 +30,12 @@ const CHUNK_BYTES: usize = 256 << 10;
 const CHUNKS_AHEAD: usize = 4;
 
 /// Generates a backup on a blocking thread. The thread ends when the client has received the
-/// backup, disconnects, or reads nothing for `stall_timeout`. `place` is one of the [`BACKUPS_MAX`]
+/// backup, disconnects, or reads nothing for `stall_timeout`. `permit` is one of the [`BACKUPS_MAX`]
 /// permits.
 pub fn chunks(
     mut view: StoreView,
     header: ResponseHeader,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
     stall_timeout: Duration,
 ) -> Chunks {
     let (chunks, receiver) = channel(CHUNKS_AHEAD + 1);
@@ -47,7 +47,7 @@ pub fn chunks(
         if let Err(error) = send(&mut view, header, &chunks, stall_timeout) {
             last.send(Err(unreadable(error)));
         }
-        drop(place);
+        drop(permit);
     });
     ReceiverStream::new(receiver)
 }
@@ -67,7 +67,7 @@ fn send(
     stall_timeout: Duration,
 ) -> io::Result<()> {
     let mut out = ChunkWriter {
-        left: view.bytes(),
+        remaining: view.bytes(),
         header,
         chunks,
         stall_timeout,
@@ -82,7 +82,7 @@ fn send(
 struct ChunkWriter<'a> {
     /// An estimate of the remaining bytes. It stays above zero until the last chunk, because some
     /// clients stop reading when it reaches zero.
-    left: u64,
+    remaining: u64,
     header: ResponseHeader,
     chunks: &'a Sender<Chunk>,
     stall_timeout: Duration,
@@ -110,13 +110,13 @@ impl ChunkWriter<'_> {
 
 impl Write for ChunkWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = bytes.len().min(CHUNK_BYTES - self.buffer.len());
-        self.buffer.extend_from_slice(&bytes[..taken]);
+        let length = bytes.len().min(CHUNK_BYTES - self.buffer.len());
+        self.buffer.extend_from_slice(&bytes[..length]);
         if self.buffer.len() == CHUNK_BYTES {
-            self.left = self.left.saturating_sub(CHUNK_BYTES as u64).max(1);
-            self.send(self.left)?;
+            self.remaining = self.remaining.saturating_sub(CHUNK_BYTES as u64).max(1);
+            self.send(self.remaining)?;
         }
-        Ok(taken)
+        Ok(length)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -154,8 +154,8 @@ mod tests {
             .reader()
             .view()
             .expect("in-memory store should not fail");
-        let places = Arc::new(Semaphore::new(1));
-        let place = places
+        let permits = Arc::new(Semaphore::new(1));
+        let permit = permits
             .clone()
             .acquire_owned()
             .await
@@ -163,10 +163,10 @@ mod tests {
         let unread = chunks(
             view,
             ResponseHeader::default(),
-            place,
+            permit,
             Duration::from_millis(10),
         );
-        let free = timeout(Duration::from_secs(20), places.acquire()).await;
+        let free = timeout(Duration::from_secs(20), permits.acquire()).await;
         drop(
             free.expect("backup should release its permit")
                 .expect("semaphore should be open"),

@@ -26,7 +26,7 @@ enum AccessLevel {
     Root,
 }
 
-fn open(path: &str) -> AccessLevel {
+fn access_level(path: &str) -> AccessLevel {
     let Some((service, method)) = path.trim_start_matches('/').split_once('/') else {
         return AccessLevel::Root;
     };
@@ -52,7 +52,7 @@ fn open(path: &str) -> AccessLevel {
 /// Returns whether a method requires the root role and a leader. `Maintenance` methods are
 /// excluded, because they concern a single member and work without a quorum.
 pub(super) fn manages_cluster(path: &str) -> bool {
-    open(path) == AccessLevel::Root && !path.starts_with("/etcdserverpb.Maintenance/")
+    access_level(path) == AccessLevel::Root && !path.starts_with("/etcdserverpb.Maintenance/")
 }
 
 /// Returns the caller of a request. The user name is empty while authentication is disabled.
@@ -106,15 +106,15 @@ impl Api {
     /// Returns an error if the caller is not authorized to use the method.
     pub(super) fn identify(&self, request: &Parts) -> Result<Caller, Status> {
         let auth = self.reader.auth();
-        let open = open(request.uri.path());
+        let level = access_level(request.uri.path());
         // A client that is logging in again may still send its old token.
-        if !auth.enabled || open == AccessLevel::All {
+        if !auth.enabled || level == AccessLevel::All {
             return Ok(Caller::default());
         }
         let credentials = Credentials::of(&request.headers, &request.extensions);
         let caller = self.caller(&auth, &credentials)?;
         let effective_permissions = auth.effective_permissions(&caller).map_err(rejected)?;
-        if open == AccessLevel::Root {
+        if level == AccessLevel::Root {
             effective_permissions.root().map_err(rejected)?;
         }
         Ok(caller)
@@ -122,16 +122,16 @@ impl Api {
 
     /// Marks the connection as authenticated if this request has valid credentials or
     /// authentication is disabled.
-    pub(super) fn update_login(&self, request: &Parts) {
-        let login = &Connection::of(&request.extensions).login;
-        if !login.is_anonymous() {
+    pub(super) fn update_auth_state(&self, request: &Parts) {
+        let auth_state = &Connection::of(&request.extensions).auth_state;
+        if !auth_state.is_anonymous() {
             return;
         }
         let auth = self.reader.auth();
         let credentials = Credentials::of(&request.headers, &request.extensions);
         let caller = self.caller(&auth, &credentials).unwrap_or_default();
         if !auth.enabled || auth.user(&caller.user).is_some() {
-            login.succeed();
+            auth_state.mark_authenticated();
         }
     }
 
@@ -142,19 +142,19 @@ impl Api {
         match token.map(|value| value.strip_prefix("Bearer ").unwrap_or(value)) {
             None | Some("") => {
                 let name = credentials.common_name.as_deref();
-                let name = name.filter(|_| self.certificates_name_users);
+                let name = name.filter(|_| self.has_cert_auth);
                 Ok(Caller {
                     user: name.unwrap_or_default().to_owned(),
                     auth_revision: auth.revision,
                 })
             }
             Some(token) => {
-                let known = credentials.claims.get();
+                let cached = credentials.claims.get();
                 let read = || {
                     let claims = self.claims(auth, token)?;
                     Some(credentials.claims.get_or_init(|| claims))
                 };
-                let caller = known.or_else(read).and_then(|claims| claims.caller(auth));
+                let caller = cached.or_else(read).and_then(|claims| claims.caller(auth));
                 caller.ok_or_else(|| rejected(AuthRejection::BadToken.into()))
             }
         }
@@ -169,7 +169,7 @@ impl Api {
     pub fn permit_watch(
         &self,
         credentials: &Credentials,
-        wanted: &EventFilter,
+        filter: &EventFilter,
     ) -> Result<(), Status> {
         let auth = self.reader.auth();
         if !auth.enabled {
@@ -177,7 +177,7 @@ impl Api {
         }
         let caller = self.caller(&auth, credentials)?;
         let effective_permissions = auth.effective_permissions(&caller).map_err(rejected)?;
-        let permitted = effective_permissions.read(&wanted.key, &wanted.range_end);
+        let permitted = effective_permissions.read(&filter.key, &filter.range_end);
         permitted.map_err(rejected)
     }
 }

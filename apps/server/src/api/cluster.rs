@@ -28,12 +28,12 @@ impl Cluster for Api {
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
         let request = request.into_inner();
-        let part = if request.is_learner {
+        let role = if request.is_learner {
             NewMemberRole::Learner
         } else {
             NewMemberRole::Voter
         };
-        let added = self.add(&request.peer_ur_ls, part).await?;
+        let added = self.add(&request.peer_ur_ls, role).await?;
         Ok(Response::new(added))
     }
 
@@ -48,13 +48,13 @@ impl Cluster for Api {
             self.check_removal(&before, id)?;
         }
         let change = MemberChange::new().remove(id);
-        let left = self.node.change_members(change).await?;
+        let membership = self.node.change_members(change).await?;
         tracing::info!(replica = %id, "removed member {id:x}");
         Ok(Response::new(MemberRemoveResponse {
-            header: self.header_of_members(),
+            header: self.membership_header(),
             // If this member removed itself, its local member list still includes it, so use the
             // list returned by the membership change.
-            members: self.listed(&left.members),
+            members: self.to_etcd_members(&membership.members),
         }))
     }
 
@@ -71,7 +71,7 @@ impl Cluster for Api {
         let change = MemberChange::new().set_address(id, peer.address);
         self.node.change_members(change).await?;
         Ok(Response::new(MemberUpdateResponse {
-            header: self.header_of_members(),
+            header: self.membership_header(),
             members: self.members(),
         }))
     }
@@ -85,7 +85,7 @@ impl Cluster for Api {
             self.node.barrier().await?;
         }
         Ok(Response::new(MemberListResponse {
-            header: self.header_of_members(),
+            header: self.membership_header(),
             members: self.members(),
         }))
     }
@@ -103,7 +103,7 @@ impl Cluster for Api {
         let change = MemberChange::new().promote(id).no_wait_for_promotion();
         self.node.change_members(change).await?;
         Ok(Response::new(MemberPromoteResponse {
-            header: self.header_of_members(),
+            header: self.membership_header(),
             members: self.members(),
         }))
     }
@@ -122,7 +122,7 @@ impl Api {
     pub(super) async fn add(
         &self,
         peer_urls: &[String],
-        part: NewMemberRole,
+        role: NewMemberRole,
     ) -> Result<MemberAddResponse, Status> {
         let peer = self.peer_url(peer_urls)?;
         let before = self.fresh_status().await?;
@@ -136,7 +136,7 @@ impl Api {
             .iter()
             .filter(|member| is_permanent_learner(member))
             .count();
-        match part {
+        match role {
             NewMemberRole::Learner if learners >= self.access.learners_max => {
                 return Err(status::too_many_learners());
             }
@@ -144,7 +144,7 @@ impl Api {
             NewMemberRole::Voter | NewMemberRole::Witness(_) => self.check_addition(&before)?,
         }
         let change = MemberChange::new();
-        let (name, change) = match &part {
+        let (name, change) = match &role {
             NewMemberRole::Voter => ("", change.add(id, peer.address)),
             NewMemberRole::Learner => ("", change.add_learner(id, peer.address)),
             NewMemberRole::Witness(name) => (&name[..], change.add_witness(id, peer.address)),
@@ -157,9 +157,9 @@ impl Api {
         let members = self.members();
         let added = members.iter().find(|member| member.id == id.0);
         Ok(MemberAddResponse {
-            header: self.header_of_members(),
+            header: self.membership_header(),
             member: added.map(|added| Member {
-                is_learner: matches!(part, NewMemberRole::Learner),
+                is_learner: matches!(role, NewMemberRole::Learner),
                 ..added.clone()
             }),
             members,
@@ -189,7 +189,7 @@ impl Api {
     }
 
     /// Returns a header with revision 0, as etcd does for membership changes.
-    pub(super) fn header_of_members(&self) -> Option<littleraft_api::etcdserverpb::ResponseHeader> {
+    pub(super) fn membership_header(&self) -> Option<littleraft_api::etcdserverpb::ResponseHeader> {
         Some(self.header(0))
     }
 
@@ -199,12 +199,12 @@ impl Api {
         if name.is_empty() && !self.is_started(id.0) {
             return Ok(());
         }
-        let known = MemberAttributes {
+        let attributes = MemberAttributes {
             id: id.0,
             name: name.into(),
             ..MemberAttributes::default()
         };
-        self.node.propose(Kind::Attributes(known)).await?;
+        self.node.propose(Kind::Attributes(attributes)).await?;
         Ok(())
     }
 }
@@ -217,12 +217,12 @@ fn find(status: &ReplicaStatus, id: ReplicaId) -> Result<&ClusterMember, Status>
 fn reject_used(
     status: &ReplicaStatus,
     address: &str,
-    by_others_than: Option<ReplicaId>,
+    except: Option<ReplicaId>,
 ) -> Result<(), Status> {
     let mut others = status
         .members
         .iter()
-        .filter(|member| Some(member.id) != by_others_than);
+        .filter(|member| Some(member.id) != except);
     if others.any(|member| config::is_same(&member.address, address)) {
         Err(status::peer_urls_exist())
     } else {

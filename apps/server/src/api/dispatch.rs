@@ -27,14 +27,14 @@ pub struct Routers {
     /// The JSON gateway to the services.
     pub gateway: Router,
     /// The monitoring endpoints, and the fallback for unknown paths.
-    pub pages: Router,
+    pub monitoring: Router,
     /// The dashboard.
     pub dashboard: Router,
 }
 
 /// The routers and access restrictions of one port.
 struct Dispatcher {
-    content: PortServices,
+    services: PortServices,
     grpc: Handler,
     http: Handler,
     access: Access,
@@ -43,27 +43,27 @@ struct Dispatcher {
 }
 
 impl Routers {
-    /// Returns the handler for a port that serves `content`.
-    pub fn at(&self, content: PortServices, config: &Config) -> Handler {
-        let pages = self.pages.clone();
-        let http = match content {
+    /// Returns the handler for a port that serves `services`.
+    pub fn at(&self, services: PortServices, config: &Config) -> Handler {
+        let monitoring = self.monitoring.clone();
+        let http = match services {
             PortServices::All | PortServices::Http if config.access.has_gateway => {
-                pages.merge(self.gateway.clone())
+                monitoring.merge(self.gateway.clone())
             }
-            PortServices::All | PortServices::Http | PortServices::Metrics => pages,
-            PortServices::Page => self.dashboard.clone(),
+            PortServices::All | PortServices::Http | PortServices::Metrics => monitoring,
+            PortServices::Dashboard => self.dashboard.clone(),
             PortServices::Grpc => Router::new().fallback(only_grpc),
         };
-        let listened = config.client_ports.iter();
-        let listened = listened.filter_map(|port| port.host.clone());
+        let listen_hosts = config.client_ports.iter();
+        let listen_hosts = listen_hosts.filter_map(|port| port.host.clone());
         let dispatcher = Dispatcher {
-            content,
+            services,
             grpc: self.grpc.clone(),
             http: Handler::from_service(http),
             access: config.access.clone(),
-            own_hosts: listened.chain(config.client_hosts()).collect(),
+            own_hosts: listen_hosts.chain(config.client_hosts()).collect(),
         };
-        Handler::new(dispatcher, answer)
+        Handler::new(dispatcher, dispatch)
     }
 }
 
@@ -72,18 +72,20 @@ async fn only_grpc() -> Response {
     (StatusCode::NOT_FOUND, text).into_response()
 }
 
-async fn answer(dispatcher: Arc<Dispatcher>, request: Request) -> Response {
+async fn dispatch(dispatcher: Arc<Dispatcher>, request: Request) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
-    let page = origin
+    let origin_text = origin
         .as_ref()
         .map(|value| value.to_str().unwrap_or_default());
-    if matches!(dispatcher.content, PortServices::All | PortServices::Grpc) && is_grpc(&request) {
+    if matches!(dispatcher.services, PortServices::All | PortServices::Grpc) && is_grpc(&request) {
         // The wildcard origin `*` is not sufficient for gRPC, because the browser's client
         // certificate could authenticate the request as a user.
-        return if page.is_none_or(|page| dispatcher.access.origins.names(page)) {
+        return if origin_text
+            .is_none_or(|origin_text| dispatcher.access.origins.contains(origin_text))
+        {
             dispatcher.grpc.run(request).await
         } else {
-            foreign_page()
+            forbidden_origin()
         };
     }
     if !dispatcher.allows_host(&request) {
@@ -91,15 +93,15 @@ async fn answer(dispatcher: Arc<Dispatcher>, request: Request) -> Response {
             "the Host header was unrecognized: add its host name to --host-whitelist, or use TLS\n";
         return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
     }
-    if page.is_some_and(|page| !dispatcher.allows_page(page, &request)) {
-        return foreign_page();
+    if origin_text.is_some_and(|origin_text| !dispatcher.allows_origin(origin_text, &request)) {
+        return forbidden_origin();
     }
     let mut response = match *request.method() {
         // CORS preflight request.
         Method::OPTIONS => StatusCode::OK.into_response(),
         _ => dispatcher.http.run(request).await,
     };
-    dispatcher.share(&mut response, origin);
+    dispatcher.add_cors_headers(&mut response, origin);
     response
 }
 
@@ -113,13 +115,13 @@ impl Dispatcher {
         let authority = authority(request);
         let host = authority.as_ref().map_or("", |authority| authority.host());
         let host = host.trim_matches(['[', ']']);
-        let listed = &self.access.hosts;
-        match self.content {
+        let allowed = &self.access.hosts;
+        match self.services {
             // As in etcd, health probes and metrics scrapers may use any host name.
             PortServices::Metrics => true,
-            _ if listed.is_given() => listed.allows(host),
+            _ if allowed.is_set() => allowed.allows(host),
             // Browsers always send a `Host` header.
-            PortServices::Page => {
+            PortServices::Dashboard => {
                 !request.headers().contains_key(header::HOST) || self.is_own(host)
             }
             _ => true,
@@ -135,18 +137,20 @@ impl Dispatcher {
 
     /// Returns whether requests from `origin` are allowed. Only the dashboard port serves scripts,
     /// so a same-origin request on any other port must be the result of DNS rebinding.
-    fn allows_page(&self, origin: &str, request: &Request) -> bool {
-        let is_same = |own: Authority| origin.split_once("://").is_some_and(|parts| own == parts.1);
-        let is_own = self.content == PortServices::Page && authority(request).is_some_and(is_same);
+    fn allows_origin(&self, origin: &str, request: &Request) -> bool {
+        let matches_origin =
+            |own: Authority| origin.split_once("://").is_some_and(|parts| own == parts.1);
+        let is_own = self.services == PortServices::Dashboard
+            && authority(request).is_some_and(matches_origin);
         is_own || self.access.origins.allows(origin)
     }
 
     /// Adds the CORS headers that let an allowed origin read the response.
-    fn share(&self, response: &mut Response, origin: Option<HeaderValue>) {
-        let all = HeaderValue::from_static("*");
-        let all = self.access.origins.names("*").then_some(all);
-        let has_api = matches!(self.content, PortServices::All | PortServices::Http);
-        let Some(origin) = all.or(origin).filter(|_| has_api) else {
+    fn add_cors_headers(&self, response: &mut Response, origin: Option<HeaderValue>) {
+        let wildcard = HeaderValue::from_static("*");
+        let wildcard = self.access.origins.contains("*").then_some(wildcard);
+        let has_api = matches!(self.services, PortServices::All | PortServices::Http);
+        let Some(origin) = wildcard.or(origin).filter(|_| has_api) else {
             return;
         };
         let headers = response.headers_mut();
@@ -172,7 +176,7 @@ fn authority(request: &Request) -> Option<Authority> {
     request.uri().authority().cloned().or_else(header)
 }
 
-fn foreign_page() -> Response {
+fn forbidden_origin() -> Response {
     let text = "this origin is not allowed; add it to --cors\n";
     (StatusCode::FORBIDDEN, text).into_response()
 }

@@ -35,25 +35,25 @@ impl Election for Elections {
     ) -> Result<Response<CampaignResponse>, Status> {
         let caller = caller(&request);
         let CampaignRequest { name, lease, value } = request.into_inner();
-        let place =
+        let ticket =
             QueueTicket::enter(&self.0, caller.clone(), &name, lease, value.clone()).await?;
         let leader = LeaderKey {
             name: name.clone(),
-            key: place.key.clone(),
-            rev: place.created,
-            lease: place.lease,
+            key: ticket.key.clone(),
+            rev: ticket.created,
+            lease: ticket.lease,
         };
         // A client that campaigns again may have a new value.
-        if place
-            .before
+        if ticket
+            .existing
             .as_ref()
             .is_some_and(|previous| previous.value != value)
         {
             self.0.proclaim(&caller, &leader, value).await?;
         }
-        place.wait(&name).await?;
-        let header = place.header;
-        place.stay();
+        ticket.wait(&name).await?;
+        let header = ticket.header;
+        ticket.keep();
         Ok(Response::new(CampaignResponse {
             header,
             leader: Some(leader),
@@ -86,9 +86,9 @@ impl Election for Elections {
         let (leader, revision) = self.0.find(oldest(&name)).await?;
         let kv = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
         let permit = connection
-            .unread
+            .response_budget
             .take_at_once(kv.key.len() + kv.value.len())?;
-        Ok(permit.until_read(LeaderResponse {
+        Ok(permit.attach_to(LeaderResponse {
             header: Some(self.0.header(revision)),
             kv: Some(kv),
         }))
@@ -100,9 +100,9 @@ impl Election for Elections {
         &self,
         request: Request<LeaderRequest>,
     ) -> Result<Response<Self::ObserveStream>, Status> {
-        let ending = self
+        let termination = self
             .0
-            .endings
+            .terminator
             .next(requires_leader(request.metadata().as_ref()));
         let caller = caller(&request);
         let name = request.into_inner().name;
@@ -111,13 +111,13 @@ impl Election for Elections {
             .hub
             .permit(&caller, &queue(&name))
             .map_err(rejected)?;
-        let (answers, receiver) = channel(1);
+        let (responses, receiver) = channel(1);
         let api = Arc::clone(&self.0);
         tokio::spawn(async move {
             tokio::select! {
-                () = answers.closed() => {}
-                status = ending => drop(answers.send(Err(status)).await),
-                Err(status) = api.observe(&name, &answers) => drop(answers.send(Err(status)).await),
+                () = responses.closed() => {}
+                status = termination => drop(responses.send(Err(status)).await),
+                Err(status) = api.observe(&name, &responses) => drop(responses.send(Err(status)).await),
             }
         });
         Ok(Response::new(ReceiverStream::new(receiver)))
@@ -169,52 +169,52 @@ impl Api {
     async fn observe(
         &self,
         name: &[u8],
-        answers: &Sender<Result<LeaderResponse, Status>>,
+        responses: &Sender<Result<LeaderResponse, Status>>,
     ) -> Result<Never, Status> {
         'leaders: loop {
             let (leader, revision) = self.find(oldest(name)).await?;
             let Some(leader) = leader else {
-                let anybody = EventFilter {
+                let any_put = EventFilter {
                     deletions: false,
                     ..queue(name)
                 };
-                EventFollower::new(&self.hub, anybody, revision + 1)
+                EventFollower::new(&self.hub, any_put, revision + 1)
                     .next()
                     .await?;
                 continue;
             };
-            let mut follow = EventFollower::new(
+            let mut follower = EventFollower::new(
                 &self.hub,
                 EventFilter::key(leader.key.clone()),
                 revision + 1,
             );
-            self.show(leader, revision, answers).await;
+            self.send_leader(leader, revision, responses).await;
             // Watch the leader's key until it is deleted. If the next event has been compacted,
             // look up the leader again.
-            while let Some(events) = follow.next().await? {
+            while let Some(events) = follower.next().await? {
                 for kv in events.into_iter().filter_map(|event| event.kv) {
                     if kv.version == 0 {
                         continue 'leaders;
                     }
                     let revision = kv.mod_revision;
-                    self.show(kv, revision, answers).await;
+                    self.send_leader(kv, revision, responses).await;
                 }
             }
         }
     }
 
-    async fn show(
+    async fn send_leader(
         &self,
         leader: KeyValue,
         revision: i64,
-        answers: &Sender<Result<LeaderResponse, Status>>,
+        responses: &Sender<Result<LeaderResponse, Status>>,
     ) {
-        let answer = LeaderResponse {
+        let response = LeaderResponse {
             header: Some(self.header(revision)),
             kv: Some(leader),
         };
         // If the observer has disconnected, the caller cancels this future.
-        drop(answers.send(Ok(answer)).await);
+        drop(responses.send(Ok(response)).await);
     }
 }
 

@@ -22,7 +22,7 @@ use serde_json::json;
 use tonic::Status;
 
 use super::witness::Witness;
-use super::{Api, http::json_page};
+use super::{Api, http::json_response};
 use crate::node::awaits_promotion;
 use crate::status;
 
@@ -35,9 +35,9 @@ const NO_SPACE: &str = "ALARM NOSPACE";
 /// A member counts as a learner until its promotion is committed.
 const LEARNER: &str = "this member is a learner";
 /// The query parameter that restricts the check to this member.
-const LOCALLY: &str = "serializable=true";
+const SERIALIZABLE: &str = "serializable=true";
 /// The query parameter that makes the health check ignore the NOSPACE alarm.
-const EVEN_IF_FULL: &str = "exclude=NOSPACE";
+const EXCLUDE_NO_SPACE: &str = "exclude=NOSPACE";
 
 /// Liveness checks. If one fails, the member should be restarted.
 const LIVEZ: &[Check] = &[Check::SerializableRead];
@@ -86,25 +86,25 @@ impl Check {
 }
 
 /// Returns the health endpoints.
-pub fn pages() -> Router<Arc<Api>> {
-    let mut pages = Router::new().route("/health", get(health));
+pub fn routes() -> Router<Arc<Api>> {
+    let mut routes = Router::new().route("/health", get(health));
     for (path, checks) in [("/livez", LIVEZ), ("/readyz", READYZ)] {
-        pages = pages.route(path, page_of(checks));
+        routes = routes.route(path, check_route(checks));
         for check in checks {
             let path = format!("{path}/{}", check.name());
-            pages = pages.route(&path, page_of(std::slice::from_ref(check)));
+            routes = routes.route(&path, check_route(std::slice::from_ref(check)));
         }
     }
-    pages
+    routes
 }
 
-fn page_of(checks: &'static [Check]) -> axum::routing::MethodRouter<Arc<Api>> {
+fn check_route(checks: &'static [Check]) -> axum::routing::MethodRouter<Arc<Api>> {
     get(move |State(api): State<Arc<Api>>, uri: Uri| async move { run(&api, checks, &uri).await })
 }
 
 async fn run(api: &Api, checks: &[Check], uri: &Uri) -> Response {
     let mut lines = String::new();
-    let mut is_well = true;
+    let mut is_healthy = true;
     for check in checks {
         let name = check.name();
         if has_query_pair(uri, &format!("exclude={name}")) {
@@ -113,13 +113,13 @@ async fn run(api: &Api, checks: &[Check], uri: &Uri) -> Response {
         let written = match check.failure(api).await {
             None => writeln!(lines, "[+]{name} ok"),
             Some(reason) => {
-                is_well = false;
+                is_healthy = false;
                 writeln!(lines, "[-]{name} failed: {reason}")
             }
         };
         written.expect("writing to a string should not fail");
     }
-    match is_well {
+    match is_healthy {
         false => (StatusCode::SERVICE_UNAVAILABLE, lines).into_response(),
         true if has_parameter(uri, "verbose") => (lines + "ok\n").into_response(),
         true => "ok\n".into_response(),
@@ -128,13 +128,13 @@ async fn run(api: &Api, checks: &[Check], uri: &Uri) -> Response {
 
 /// Returns the health endpoints of a witness. A witness is healthy if it is a voter and in
 /// contact with a leader.
-pub fn witness_pages() -> Router<Arc<Witness>> {
+pub fn witness_routes() -> Router<Arc<Witness>> {
     let health = |State(witness): State<Arc<Witness>>, uri: Uri| async move {
         let status = witness.status();
-        health_page(&if has_query_pair(&uri, LOCALLY) {
+        health_response(&if has_query_pair(&uri, SERIALIZABLE) {
             String::new()
         } else if status.leader.is_none() {
-            waiting_repair(&status).unwrap_or_else(|| NO_LEADER.to_owned())
+            repair_wait_reason(&status).unwrap_or_else(|| NO_LEADER.to_owned())
         } else if awaits_promotion(&status) {
             LEARNER.to_owned()
         } else {
@@ -144,7 +144,7 @@ pub fn witness_pages() -> Router<Arc<Witness>> {
     let ready = |State(witness): State<Arc<Witness>>| async move {
         let status = witness.status();
         let text = if status.leader.is_none() {
-            let reason = waiting_repair(&status).unwrap_or_else(|| "no leader".into());
+            let reason = repair_wait_reason(&status).unwrap_or_else(|| "no leader".into());
             format!("[-]leader failed: {reason}\n")
         } else if !status.is_voter {
             format!("[-]non_learner failed: {LEARNER}\n")
@@ -173,12 +173,12 @@ fn has_parameter(uri: &Uri, expected: &str) -> bool {
 }
 
 async fn health(State(api): State<Arc<Api>>, uri: Uri) -> Response {
-    let reason = if api.is_out_of_space() && !has_query_pair(&uri, EVEN_IF_FULL) {
+    let reason = if api.is_out_of_space() && !has_query_pair(&uri, EXCLUDE_NO_SPACE) {
         NO_SPACE.to_owned()
-    } else if has_query_pair(&uri, LOCALLY) {
+    } else if has_query_pair(&uri, SERIALIZABLE) {
         String::new()
     } else if api.node.status().leader.is_none() {
-        waiting_repair(&api.node.status()).unwrap_or_else(|| NO_LEADER.to_owned())
+        repair_wait_reason(&api.node.status()).unwrap_or_else(|| NO_LEADER.to_owned())
     } else if let Some(failure) = read_failure(&api).await {
         format!("RANGE ERROR:{failure}")
     } else if !api.node.has_caught_up() && awaits_promotion(&api.node.status()) {
@@ -186,32 +186,32 @@ async fn health(State(api): State<Arc<Api>>, uri: Uri) -> Response {
     } else {
         String::new()
     };
-    health_page(&reason)
+    health_response(&reason)
 }
 
 /// Describes the repair if it is waiting for the other members.
-pub(super) fn waiting_repair(status: &ReplicaStatus) -> Option<String> {
+pub(super) fn repair_wait_reason(status: &ReplicaStatus) -> Option<String> {
     let reason = status.repair.as_ref()?.waiting.as_ref()?;
     Some(format!("repair in progress, waiting for peers: {reason}"))
 }
 
 /// Attempts a linearizable read and returns the reason if it fails.
 async fn read_failure(api: &Api) -> Option<String> {
-    let fresh = tokio::time::timeout(TIMEOUT, api.node.barrier()).await;
-    let failure = fresh.unwrap_or_else(|_| Err(status::timed_out())).err();
+    let result = tokio::time::timeout(TIMEOUT, api.node.barrier()).await;
+    let failure = result.unwrap_or_else(|_| Err(status::timed_out())).err();
     failure.map(|status| status.message().to_owned())
 }
 
 /// Builds the `/health` response. An empty `reason` means healthy.
-pub(super) fn health_page(reason: &str) -> Response {
+pub(super) fn health_response(reason: &str) -> Response {
     let healthy = reason.is_empty();
     let code = if healthy {
         StatusCode::OK
     } else {
         StatusCode::SERVICE_UNAVAILABLE
     };
-    let page = json!({"health": healthy.to_string(), "reason": reason});
-    json_page(code, &page)
+    let body = json!({"health": healthy.to_string(), "reason": reason});
+    json_response(code, &body)
 }
 
 /// The gRPC health service. As in etcd, it reports whether the server has started serving. The
@@ -229,7 +229,7 @@ impl Serving {
     }
 }
 
-fn answer(status: ServingStatus) -> HealthCheckResponse {
+fn response(status: ServingStatus) -> HealthCheckResponse {
     HealthCheckResponse {
         status: status.into(),
     }
@@ -242,7 +242,7 @@ impl Health for Serving {
         request: tonic::Request<HealthCheckRequest>,
     ) -> Result<tonic::Response<HealthCheckResponse>, Status> {
         match &request.get_ref().service[..] {
-            "" => Ok(tonic::Response::new(answer(Self::status(&self.0)))),
+            "" => Ok(tonic::Response::new(response(Self::status(&self.0)))),
             _ => Err(Status::not_found("unknown service")),
         }
     }
@@ -254,21 +254,23 @@ impl Health for Serving {
         request: tonic::Request<HealthCheckRequest>,
     ) -> Result<tonic::Response<Self::WatchStream>, Status> {
         let is_known = request.get_ref().service.is_empty();
-        let ending = self.0.endings.next(false);
-        let begin = (Arc::clone(&self.0), None);
-        let changes = stream::unfold(begin, move |(api, told)| async move {
+        let termination = self.0.terminator.next(false);
+        let initial = (Arc::clone(&self.0), None);
+        let changes = stream::unfold(initial, move |(api, last_sent)| async move {
             loop {
-                let now = if is_known {
+                let status = if is_known {
                     Self::status(&api)
                 } else {
                     ServingStatus::ServiceUnknown
                 };
-                if told != Some(now) {
-                    return Some((Ok(answer(now)), (api, Some(now))));
+                if last_sent != Some(status) {
+                    return Some((Ok(response(status)), (api, Some(status))));
                 }
                 api.node.changed_or(WATCH_INTERVAL).await;
             }
         });
-        Ok(tonic::Response::new(Box::pin(changes.take_until(ending))))
+        Ok(tonic::Response::new(Box::pin(
+            changes.take_until(termination),
+        )))
     }
 }

@@ -21,7 +21,7 @@ use crate::work::Queue;
 /// Adds the monitoring endpoints and the JSON gateway to the gRPC services.
 pub fn add(grpc: Handler, api: Arc<Api>) -> Routers {
     Routers {
-        pages: watched_pages(Arc::clone(&api)).fallback(no_page),
+        monitoring: monitoring_routes(Arc::clone(&api)).fallback(not_found),
         gateway: gateway::routes(grpc.clone(), Some(api)),
         grpc,
         dashboard: Router::new(),
@@ -29,15 +29,15 @@ pub fn add(grpc: Handler, api: Arc<Api>) -> Routers {
 }
 
 /// Returns the monitoring endpoints.
-fn watched_pages(api: Arc<Api>) -> Router {
-    let metrics = metrics_page(|api: &Api| {
+fn monitoring_routes(api: Arc<Api>) -> Router {
+    let metrics = metrics_route(|api: &Api| {
         api.metrics.set_archive(&api.archive_status());
         (&api.metrics, api.node.status())
     });
     let vars = |State(api): State<Arc<Api>>| async move {
-        json_page(StatusCode::OK, &vars::vars(&api.node.status()))
+        json_response(StatusCode::OK, &vars::vars(&api.node.status()))
     };
-    health::pages()
+    health::routes()
         .route("/version", get(version))
         .route("/metrics", metrics)
         .route("/debug/vars", get(vars))
@@ -47,7 +47,7 @@ fn watched_pages(api: Arc<Api>) -> Router {
 /// Returns the `/metrics` handler. Rendering the metrics takes about a millisecond, and
 /// unauthenticated clients can request them, so all requests are queued and served by a single
 /// thread to limit CPU usage.
-fn metrics_page<S: Send + Sync + 'static>(
+fn metrics_route<S: Send + Sync + 'static>(
     source: fn(&S) -> (&Metrics, littleraft::status::Status),
 ) -> MethodRouter<Arc<S>> {
     let queue = Arc::new(Queue::new(1));
@@ -55,10 +55,10 @@ fn metrics_page<S: Send + Sync + 'static>(
         let origin = Connection::of(request.extensions()).origin;
         let write = move || {
             let (metrics, status) = source(&state);
-            metrics.page(&status)
+            metrics.render(&status)
         };
         match queue.run(origin, write).await {
-            Ok(page) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], page).into_response(),
+            Ok(body) => ([(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)], body).into_response(),
             Err(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
         }
     })
@@ -71,44 +71,44 @@ pub fn add_to_witness(router: Router, witness: Arc<Witness>) -> Routers {
     let grpc =
         router.fallback(|| async move { for_grpc.no_data().into_http::<axum::body::Body>() });
     let grpc = Handler::from_service(grpc.with_state::<()>(()));
-    let metrics = metrics_page(|witness: &Witness| (&witness.metrics, witness.status()));
+    let metrics = metrics_route(|witness: &Witness| (&witness.metrics, witness.status()));
     let vars = |State(witness): State<Arc<Witness>>| async move {
-        json_page(StatusCode::OK, &vars::vars(&witness.status()))
+        json_response(StatusCode::OK, &vars::vars(&witness.status()))
     };
-    let pages = health::witness_pages()
+    let routes = health::witness_routes()
         .route("/version", get(version))
         .route("/metrics", metrics)
         .route("/debug/vars", get(vars))
-        .fallback(no_page)
+        .fallback(not_found)
         .with_state(witness);
     Routers {
         gateway: gateway::routes(grpc.clone(), None),
         grpc,
-        pages,
+        monitoring: routes,
         dashboard: Router::new(),
     }
 }
 
 async fn version() -> Response {
-    let page = json!({
+    let body = json!({
         "etcdserver": ETCD_VERSION,
         "etcdcluster": ETCD_VERSION,
         "storage": ETCD_VERSION,
         "little-raft": env!("CARGO_PKG_VERSION"),
     });
-    json_page(StatusCode::OK, &page)
+    json_response(StatusCode::OK, &body)
 }
 
-pub(super) fn json_page(code: StatusCode, page: &serde_json::Value) -> Response {
+pub(super) fn json_response(code: StatusCode, body: &serde_json::Value) -> Response {
     (
         code,
         [(header::CONTENT_TYPE, "application/json")],
-        page.to_string(),
+        body.to_string(),
     )
         .into_response()
 }
 
-async fn no_page(request: Request) -> Response {
+async fn not_found(request: Request) -> Response {
     let path = request.uri().path();
     let text = format!("{path} not found; try /health, /metrics or /version, or use gRPC\n");
     (StatusCode::NOT_FOUND, text).into_response()

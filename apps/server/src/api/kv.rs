@@ -33,9 +33,9 @@ impl Kv for Api {
         }
         let is_small =
             request.range_end.is_empty() && self.reader.estimate_size(&request) <= SMALL_BYTES_MAX;
-        let (permit, (page, revision)) = if is_small {
+        let (permit, (range, revision)) = if is_small {
             let permit = connection
-                .unread
+                .response_budget
                 .take_for_keys(response_memory::key_kib(true))
                 .await;
             let read = self.reader.range_for(&caller, &request);
@@ -47,14 +47,14 @@ impl Kv for Api {
                 .read(&request.key, &request.range_end)
                 .map_err(rejected)?;
             let is_long = self.reader.is_long_range(&request);
-            let weighed = request.clone();
-            let estimate_size = move |reader: &Reader| reader.estimate_size(&weighed);
+            let estimated = request.clone();
+            let estimate_size = move |reader: &Reader| reader.estimate_size(&estimated);
             let read = move |reader: &Reader| reader.range_for(&caller, &request);
             // Boxing this large future makes the future of a single-key read cheaper to create.
             Box::pin(self.read(&connection, is_long, estimate_size, read)).await?
         };
-        let Page { kvs, more, count } = page;
-        Ok(permit.until_read(RangeResponse {
+        let Page { kvs, more, count } = range;
+        Ok(permit.attach_to(RangeResponse {
             header: Some(self.header(revision)),
             kvs,
             more,
@@ -85,7 +85,7 @@ impl Kv for Api {
         // large as the maximum message size.
         let chunk_bytes = store::CHUNK_BYTES + self.max_message_bytes;
         let permit = connection
-            .unread
+            .response_budget
             .take(chunk_bytes as u64)
             .await?
             .for_stream();
@@ -93,7 +93,7 @@ impl Kv for Api {
         let range = range.map_err(rejected)?;
         let header = self.header(range.revision());
         let chunks = range_stream::chunks(range, header, Arc::clone(&self.work), connection.origin);
-        Ok(permit.until_read(chunks))
+        Ok(permit.attach_to(chunks))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
@@ -108,9 +108,9 @@ impl Kv for Api {
         {
             (permit, CommandResponse::Put(response)) => {
                 let header = self.complete(response.header);
-                Ok(permit.until_read(PutResponse { header, ..response }))
+                Ok(permit.attach_to(PutResponse { header, ..response }))
             }
-            (_, answer) => unreachable!("unexpected response to a put: {answer:?}"),
+            (_, response) => unreachable!("unexpected response to a put: {response:?}"),
         }
     }
 
@@ -127,9 +127,9 @@ impl Kv for Api {
         match self.write(&connection, caller, command, kib).await? {
             (permit, CommandResponse::DeleteRange(response)) => {
                 let header = self.complete(response.header);
-                Ok(permit.until_read(DeleteRangeResponse { header, ..response }))
+                Ok(permit.attach_to(DeleteRangeResponse { header, ..response }))
             }
-            (_, answer) => unreachable!("unexpected response to a deletion: {answer:?}"),
+            (_, response) => unreachable!("unexpected response to a deletion: {response:?}"),
         }
     }
 
@@ -146,8 +146,8 @@ impl Kv for Api {
                 .permit_txn(&caller, &request)
                 .map_err(rejected)?;
             let is_long = self.reader.is_long_txn(&request);
-            let weighed = request.clone();
-            let estimate_size = move |reader: &Reader| reader.estimate_txn_bytes(&weighed);
+            let estimated = request.clone();
+            let estimate_size = move |reader: &Reader| reader.estimate_txn_bytes(&estimated);
             let read = move |reader: &Reader| reader.txn(&caller, &request);
             self.read(&connection, is_long, estimate_size, read).await?
         } else {
@@ -157,11 +157,11 @@ impl Kv for Api {
                 .await?
             {
                 (permit, CommandResponse::Txn(response)) => (permit, response),
-                (_, answer) => unreachable!("unexpected response to a transaction: {answer:?}"),
+                (_, response) => unreachable!("unexpected response to a transaction: {response:?}"),
             }
         };
         let header = self.complete(response.header);
-        Ok(permit.until_read(TxnResponse { header, ..response }))
+        Ok(permit.attach_to(TxnResponse { header, ..response }))
     }
 
     async fn compact(
@@ -179,7 +179,7 @@ impl Kv for Api {
                 let header = self.complete(response.header);
                 Ok(Response::new(CompactionResponse { header }))
             }
-            answer => unreachable!("unexpected response to a compaction: {answer:?}"),
+            response => unreachable!("unexpected response to a compaction: {response:?}"),
         }
     }
 }
@@ -194,19 +194,19 @@ impl Api {
         estimate_size: impl Fn(&Reader) -> u64 + Send + Sync + 'static,
         read: impl Fn(&Reader) -> Result<T, Rejection> + Send + Sync + 'static,
     ) -> Result<(MemoryPermit, T), Status> {
-        let budget = &connection.unread;
+        let budget = &connection.response_budget;
         let work = Arc::new((estimate_size, read));
         let mut permit = None::<MemoryPermit>;
         loop {
             let reader = self.reader.clone();
-            let budget_now = budget.clone();
+            let task_budget = budget.clone();
             let work = Arc::clone(&work);
             let done = self.work.read(connection.origin, is_long, move || {
                 let (estimate_size, read) = &*work;
                 // The store may have grown while this request waited for memory.
                 let bytes = estimate_size(&reader);
-                let suffices = permit.filter(|permit| permit.suffices(bytes));
-                match suffices.or_else(|| budget_now.try_take(bytes)) {
+                let sufficient = permit.filter(|permit| permit.suffices(bytes));
+                match sufficient.or_else(|| task_budget.try_take(bytes)) {
                     // The permit is held until the read finishes, even if the client has canceled
                     // the request.
                     Some(permit) => Ok(Ok((permit, read(&reader)?))),

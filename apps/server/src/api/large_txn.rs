@@ -28,7 +28,7 @@ const FIELDS_MAX: usize = 2000;
 /// How long a large transaction may occupy its thread. The limit is needed because a client that
 /// does not read its responses can block the transaction. Like the request timeout, it grows with a
 /// very long election timeout, so that a slow cluster can still run large transactions.
-const TURN_TIMEOUT: Duration = Duration::from_secs(30);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Api {
     /// Handles a transaction, queuing it for a blocking thread if it is large.
@@ -45,20 +45,20 @@ impl Api {
         let message = message.unwrap_or_default();
         let is_large = is_large(message.get(GRPC_HEADER_BYTES..).unwrap_or_default());
         let bytes = message.len();
-        let answer = next.run(Request::from_parts(head, Body::from(message)));
+        let response = next.run(Request::from_parts(head, Body::from(message)));
         if !is_large {
-            return Ok(answer.await);
+            return Ok(response.await);
         }
-        let timeout = TURN_TIMEOUT.max(2 * self.node.status().timing.election);
-        let (_caller, has_left) = oneshot::channel::<()>();
-        let answer = async move {
+        let timeout = QUEUE_TIMEOUT.max(2 * self.node.status().timing.election);
+        let (_caller, canceled) = oneshot::channel::<()>();
+        let response = async move {
             tokio::select! {
-                answer = answer => Ok(answer),
-                _ = tokio::time::timeout(timeout, has_left) => Err(timed_out()),
+                response = response => Ok(response),
+                _ = tokio::time::timeout(timeout, canceled) => Err(timed_out()),
             }
         };
-        let answer = || Handle::current().block_on(answer);
-        self.work.decode(origin, bytes, answer).await?
+        let response = || Handle::current().block_on(response);
+        self.work.decode(origin, bytes, response).await?
     }
 }
 

@@ -22,7 +22,7 @@ use crate::status::rejected;
 use crate::store::{CommandResponse, LeaseTime, Reader};
 
 /// The maximum number of leases renewed in one leader query.
-const RENEWED_MAX: usize = 1000;
+const BATCH_SIZE_MAX: usize = 1000;
 
 /// The Lease service. Its streams outlive the requests that open them.
 pub struct Leases(pub Arc<Api>);
@@ -49,7 +49,7 @@ impl Lease for Leases {
                 let header = self.0.complete(response.header);
                 Ok(Response::new(LeaseRevokeResponse { header }))
             }
-            answer => unreachable!("unexpected response to a revocation: {answer:?}"),
+            response => unreachable!("unexpected response to a revocation: {response:?}"),
         }
     }
 
@@ -60,17 +60,17 @@ impl Lease for Leases {
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let caller = caller(&request);
-        let ending = self
+        let termination = self
             .0
-            .endings
+            .terminator
             .next(requires_leader(request.metadata().as_ref()));
         let requests = request.into_inner();
-        let (answers, receiver) = channel(1);
+        let (responses, receiver) = channel(1);
         let api = Arc::clone(&self.0);
         tokio::spawn(async move {
             tokio::select! {
-                _ = keep_alive(api, caller, requests, &answers) => {}
-                status = ending => drop(answers.send(Err(status)).await),
+                _ = keep_alive(api, caller, requests, &responses) => {}
+                status = termination => drop(responses.send(Err(status)).await),
             }
         });
         Ok(Response::new(ReceiverStream::new(receiver)))
@@ -89,7 +89,7 @@ impl Lease for Leases {
         }
         let header = Some(self.0.header(self.0.reader.revision()));
         let times = self.0.node.lease_times(vec![id], false).await?;
-        let (Some((lease, its_keys)), Some(time @ LeaseTime { granted: 1.., .. })) =
+        let (Some((lease, attached_keys)), Some(time @ LeaseTime { granted: 1.., .. })) =
             (self.0.reader.lease(id, keys), times.first())
         else {
             return Ok(Response::new(LeaseTimeToLiveResponse {
@@ -99,14 +99,14 @@ impl Lease for Leases {
                 ..LeaseTimeToLiveResponse::default()
             }));
         };
-        let bytes = its_keys.iter().map(|key| key.len()).sum();
-        let permit = connection.unread.take_at_once(bytes)?;
-        Ok(permit.until_read(LeaseTimeToLiveResponse {
+        let bytes = attached_keys.iter().map(|key| key.len()).sum();
+        let permit = connection.response_budget.take_at_once(bytes)?;
+        Ok(permit.attach_to(LeaseTimeToLiveResponse {
             header,
             id,
-            ttl: time.left,
+            ttl: time.remaining,
             granted_ttl: lease.ttl,
-            keys: its_keys,
+            keys: attached_keys,
         }))
     }
 
@@ -130,7 +130,7 @@ impl Lease for Leases {
         );
         let (permit, ids) = listed.await?;
         let ids = ids.into_iter();
-        Ok(permit.until_read(LeaseLeasesResponse {
+        Ok(permit.attach_to(LeaseLeasesResponse {
             header: Some(self.0.header(self.0.reader.revision())),
             leases: ids.map(|id| LeaseStatus { id }).collect(),
         }))
@@ -143,28 +143,28 @@ async fn keep_alive(
     api: Arc<Api>,
     caller: Caller,
     requests: Streaming<LeaseKeepAliveRequest>,
-    answers: &Sender<Result<LeaseKeepAliveResponse, Status>>,
+    responses: &Sender<Result<LeaseKeepAliveResponse, Status>>,
 ) -> Option<()> {
-    let mut requests = requests.ready_chunks(RENEWED_MAX);
+    let mut requests = requests.ready_chunks(BATCH_SIZE_MAX);
     loop {
-        let waiting = requests.next().await?.into_iter().map_while(Result::ok);
-        let ids: Vec<_> = waiting.map(|request| request.id).collect();
+        let batch = requests.next().await?.into_iter().map_while(Result::ok);
+        let ids: Vec<_> = batch.map(|request| request.id).collect();
         if let Err(rejection) = api.reader.permit_renewals(&caller, &ids) {
-            return answers.send(Err(rejected(rejection))).await.ok();
+            return responses.send(Err(rejected(rejection))).await.ok();
         }
         // As in etcd, the response header reflects the state before the lease is renewed.
         let header = Some(api.header(api.reader.revision()));
         let times = match api.node.lease_times(ids.clone(), true).await {
             Ok(times) => times,
-            Err(status) => return answers.send(Err(status)).await.ok(),
+            Err(status) => return responses.send(Err(status)).await.ok(),
         };
         for (id, time) in ids.into_iter().zip(times) {
-            let answer = LeaseKeepAliveResponse {
+            let response = LeaseKeepAliveResponse {
                 header,
                 id,
                 ttl: time.granted,
             };
-            answers.send(Ok(answer)).await.ok()?;
+            responses.send(Ok(response)).await.ok()?;
         }
     }
 }
@@ -184,7 +184,7 @@ impl Api {
                 header: self.complete(response.header),
                 ..response
             }),
-            answer => unreachable!("unexpected response to a lease grant: {answer:?}"),
+            response => unreachable!("unexpected response to a lease grant: {response:?}"),
         }
     }
 }

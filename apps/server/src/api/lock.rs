@@ -23,19 +23,19 @@ impl Lock for Locks {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let caller = caller(&request);
         let LockRequest { name, lease } = request.into_inner();
-        let place = QueueTicket::enter(&self.0, caller, &name, lease, Bytes::new()).await?;
-        place.wait(&name).await?;
-        let own = RangeRequest {
-            key: place.key.clone(),
+        let ticket = QueueTicket::enter(&self.0, caller, &name, lease, Bytes::new()).await?;
+        ticket.wait(&name).await?;
+        let own_key = RangeRequest {
+            key: ticket.key.clone(),
             ..RangeRequest::default()
         };
-        let (found, revision) = self.0.find(own).await?;
+        let (found, revision) = self.0.find(own_key).await?;
         // The lease may have expired while the client was waiting.
         if found.is_none() {
             return Err(Status::unknown("mutex: session is expired"));
         }
-        let key = place.key.clone();
-        place.stay();
+        let key = ticket.key.clone();
+        ticket.keep();
         Ok(Response::new(LockResponse {
             header: Some(self.0.header(revision)),
             key,
@@ -58,7 +58,7 @@ impl Lock for Locks {
             CommandResponse::DeleteRange(response) => Ok(Response::new(UnlockResponse {
                 header: self.0.complete(response.header),
             })),
-            answer => unreachable!("unexpected response to a deletion: {answer:?}"),
+            response => unreachable!("unexpected response to a deletion: {response:?}"),
         }
     }
 }

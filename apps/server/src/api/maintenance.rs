@@ -69,7 +69,7 @@ impl Maintenance for Api {
             self.check_root(&caller)?;
         }
         let before = self.has_alarm();
-        let is_shown = match request.action() {
+        let is_reported = match request.action() {
             AlarmAction::Get => before,
             AlarmAction::Deactivate => {
                 self.rejected_bytes.store(0, Ordering::Relaxed);
@@ -77,7 +77,7 @@ impl Maintenance for Api {
             }
             AlarmAction::Activate => return Err(status::alarm_without_cause()),
         };
-        let alarm = is_shown.then(|| AlarmMember {
+        let alarm = is_reported.then(|| AlarmMember {
             member_id: self.id.0,
             alarm: AlarmType::Nospace.into(),
         });
@@ -135,7 +135,7 @@ impl Maintenance for Api {
         match DowngradeAction::try_from(request.action) {
             Ok(DowngradeAction::Validate) => check_downgrade(&request.version)?,
             Ok(DowngradeAction::Cancel) => {}
-            Ok(DowngradeAction::Enable) => return Err(status::cant_downgrade()),
+            Ok(DowngradeAction::Enable) => return Err(status::downgrade_unsupported()),
             Err(_) => return Err(Status::unknown("etcdserver: unknown method")),
         }
         // The cluster version has no patch number.
@@ -154,11 +154,11 @@ impl Maintenance for Api {
         &self,
         _request: Request<SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let place = Arc::clone(&self.backups).acquire_owned().await;
-        let place = place.expect("semaphore should never be closed");
+        let permit = Arc::clone(&self.backups).acquire_owned().await;
+        let permit = permit.expect("semaphore should never be closed");
         let view = self.reader.view().map_err(backup::unreadable)?;
         let header = self.header(view.revision());
-        let chunks = backup::chunks(view, header, place, backup::CHUNK_TIMEOUT);
+        let chunks = backup::chunks(view, header, permit, backup::CHUNK_TIMEOUT);
         Ok(Response::new(chunks))
     }
 
@@ -168,12 +168,12 @@ impl Maintenance for Api {
         request: Request<MoveLeaderRequest>,
     ) -> Result<Response<MoveLeaderResponse>, Status> {
         let to = ReplicaId(request.into_inner().target_id);
-        let now = self.node.status();
-        if now.state != State::Leader {
+        let current = self.node.status();
+        if current.state != State::Leader {
             return Err(status::not_leader());
         }
-        match now.members.iter().find(|member| member.id == to) {
-            Some(member) if member.witness => return Err(status::witness_cant_lead()),
+        match current.members.iter().find(|member| member.id == to) {
+            Some(member) if member.witness => return Err(status::witness_not_eligible()),
             Some(member) if member.role == Some(Role::Voter) => {}
             _ => return Err(status::bad_transferee()),
         }
@@ -191,12 +191,12 @@ impl Api {
         &self,
         sum: impl FnOnce(&Reader) -> Result<T, Rejection> + Send + 'static,
     ) -> Result<T, Status> {
-        let place = Arc::clone(&self.backups).acquire_owned().await;
-        let place = place.expect("semaphore should never be closed");
+        let permit = Arc::clone(&self.backups).acquire_owned().await;
+        let permit = permit.expect("semaphore should never be closed");
         let reader = self.reader.clone();
         offload(move || {
             let checksum = sum(&reader);
-            drop(place);
+            drop(permit);
             checksum
         })
         .await
@@ -210,10 +210,10 @@ fn check_downgrade(version: &str) -> Result<(), Status> {
             .map(|part| part.parse().ok())
             .collect::<Option<Vec<u64>>>()
     };
-    let wanted = numbers(version).filter(|parts| (2..=3).contains(&parts.len()));
-    let wanted = wanted.ok_or_else(status::bad_downgrade_format)?;
-    let ours = numbers(ETCD_VERSION).expect("ETCD_VERSION should be numeric");
-    if wanted[0] == ours[0] && wanted[1] + 1 == ours[1] {
+    let target = numbers(version).filter(|parts| (2..=3).contains(&parts.len()));
+    let target = target.ok_or_else(status::bad_downgrade_format)?;
+    let current = numbers(ETCD_VERSION).expect("ETCD_VERSION should be numeric");
+    if target[0] == current[0] && target[1] + 1 == current[1] {
         Ok(())
     } else {
         Err(status::bad_downgrade_version())

@@ -16,10 +16,13 @@ pub(super) struct PeerUrl {
 impl Api {
     /// Returns all members sorted by ID. A member that has never started has no name.
     pub(crate) fn members(&self) -> Vec<Member> {
-        self.listed(&self.node.status().members)
+        self.to_etcd_members(&self.node.status().members)
     }
 
-    pub(super) fn listed(&self, members: &[littleraft::membership::Member]) -> Vec<Member> {
+    pub(super) fn to_etcd_members(
+        &self,
+        members: &[littleraft::membership::Member],
+    ) -> Vec<Member> {
         members.iter().map(|member| self.member(member)).collect()
     }
 
@@ -28,7 +31,9 @@ impl Api {
         let attributes = self.reader.attributes();
         // As in etcd, an initial member is listed with its name even before it has published its
         // attributes.
-        let found = attributes.get(&id).or_else(|| self.known.get(&id));
+        let found = attributes
+            .get(&id)
+            .or_else(|| self.initial_attributes.get(&id));
         let (name, client_ur_ls) = found
             .map(|found| (found.name.clone(), found.client_urls.clone()))
             .unwrap_or_default();
@@ -51,7 +56,9 @@ impl Api {
     /// Returns whether the member has published its name, or is an initial member.
     pub(super) fn is_started(&self, id: u64) -> bool {
         let attributes = self.reader.attributes();
-        let found = attributes.get(&id).or_else(|| self.known.get(&id));
+        let found = attributes
+            .get(&id)
+            .or_else(|| self.initial_attributes.get(&id));
         found.is_some_and(|found| !found.name.is_empty())
     }
 }

@@ -94,14 +94,14 @@ pub struct Api {
     /// The watch hub.
     pub hub: Arc<Hub>,
     /// The termination signal for long-running requests.
-    pub endings: Terminator,
+    pub terminator: Terminator,
     /// This member's ID.
     pub id: ReplicaId,
     /// The TLS configuration for peer traffic, if enabled.
     pub peer_tls: Option<Tls>,
     /// The attributes of this member and of the initial members, taken from the flags. They are
     /// used until the members publish their attributes.
-    pub known: BTreeMap<u64, MemberAttributes>,
+    pub initial_attributes: BTreeMap<u64, MemberAttributes>,
     /// The store size in bytes at which writes are rejected.
     pub quota_bytes: u64,
     /// The size of the last write if it exceeded the quota, otherwise 0.
@@ -113,7 +113,7 @@ pub struct Api {
     /// The configured access restrictions.
     pub access: Access,
     /// Whether the common name in a client certificate is used as the user name.
-    pub certificates_name_users: bool,
+    pub has_cert_auth: bool,
     /// The issuer and verifier of auth tokens.
     pub tokens: Tokens,
     /// The bcrypt cost factor.

@@ -18,7 +18,7 @@ impl Priorities for Api {
         let change = MemberChange::new().set_priority(id, priority);
         self.node.change_members(change).await?;
         Ok(Response::new(MemberUpdateResponse {
-            header: self.header_of_members(),
+            header: self.membership_header(),
             members: self.members(),
         }))
     }

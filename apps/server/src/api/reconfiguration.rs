@@ -35,22 +35,22 @@ impl Api {
     pub(super) fn check_removal(
         &self,
         before: &ReplicaStatus,
-        leaves: ReplicaId,
+        removed: ReplicaId,
     ) -> Result<(), Status> {
         let voters: Vec<&Member> = before
             .members
             .iter()
-            .filter(|member| votes(member))
+            .filter(|member| is_voter(member))
             .collect();
-        let rest: Vec<&Member> = voters
+        let remaining: Vec<&Member> = voters
             .into_iter()
-            .filter(|member| member.id != leaves)
+            .filter(|member| member.id != removed)
             .collect();
-        let started = rest
+        let started = remaining
             .iter()
             .filter(|member| self.was_ever_started(member))
             .count();
-        if rest.is_empty() || started < majority(rest.len()) {
+        if remaining.is_empty() || started < majority(remaining.len()) {
             return Err(status::not_enough_started());
         }
         Ok(())
@@ -60,16 +60,16 @@ impl Api {
     /// `--join` has no name to show that it has started, so it counts as started once it is a
     /// voter, which implies that it has caught up.
     fn was_ever_started(&self, member: &Member) -> bool {
-        self.is_started(member.id.0) || (member.witness && votes(member))
+        self.is_started(member.id.0) || (member.witness && is_voter(member))
     }
 }
 
-fn votes(member: &Member) -> bool {
+fn is_voter(member: &Member) -> bool {
     member.role == Some(Role::Voter)
 }
 
 fn will_vote(member: &Member) -> bool {
-    votes(member) || member.promote_when_caught_up
+    is_voter(member) || member.promote_when_caught_up
 }
 
 fn majority(voters: usize) -> usize {

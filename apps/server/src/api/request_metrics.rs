@@ -87,14 +87,14 @@ impl MethodCounters {
         }
     }
 
-    /// Runs the handler `answer` and records metrics for the request.
+    /// Runs the handler `handle` and records metrics for the request.
     pub async fn measure<F: Future<Output = Result<Response, Status>>>(
         &self,
         request: Request,
-        answer: impl FnOnce(Request) -> F,
+        handle: impl FnOnce(Request) -> F,
     ) -> Response {
         let Some(method) = self.methods.get(request.uri().path()) else {
-            return answer(request).await.unwrap_or_else(Status::into_http);
+            return handle(request).await.unwrap_or_else(Status::into_http);
         };
         method.started.inc();
         let name = request.uri().path().trim_start_matches('/');
@@ -106,7 +106,7 @@ impl MethodCounters {
             span: traces.and_then(|tracer| tracer.begin(name, request.headers())),
         };
         let request = request.map(|body| counted(body, &self.received, None));
-        let response = answer(request).await.unwrap_or_else(Status::into_http);
+        let response = handle(request).await.unwrap_or_else(Status::into_http);
         call.record_status(response.headers());
         response.map(|body| counted(body, &self.sent, Some(call)))
     }

@@ -63,12 +63,12 @@ impl Terminator {
     pub fn next(&self, needs_leader: bool) -> impl Future<Output = Status> + Send + use<> {
         let mut state = self.0.subscribe();
         async move {
-            let is_over = |state: &State| match state {
+            let is_terminated = |state: &State| match state {
                 State::Serving => false,
                 State::Leaderless => needs_leader,
                 State::Stopping => true,
             };
-            match state.wait_for(is_over).await.map(|state| *state) {
+            match state.wait_for(is_terminated).await.map(|state| *state) {
                 Ok(State::Leaderless) => no_leader(),
                 _ => stopped(),
             }

@@ -15,7 +15,7 @@ use super::Api;
 impl Timing for Api {
     async fn get(&self, _: Request<GetTimingRequest>) -> Result<Response<TimingResponse>, Status> {
         self.node.barrier().await?;
-        Ok(Response::new(self.timing_now()))
+        Ok(Response::new(self.current_timing()))
     }
 
     async fn set(
@@ -24,22 +24,23 @@ impl Timing for Api {
     ) -> Result<Response<TimingResponse>, Status> {
         let request = request.into_inner();
         self.node.barrier().await?;
-        let now = self.timing_now();
-        let chosen =
-            |wanted: u64, kept: u64| Duration::from_nanos(if wanted > 0 { wanted } else { kept });
+        let current = self.current_timing();
+        let or_current = |requested: u64, current: u64| {
+            Duration::from_nanos(if requested > 0 { requested } else { current })
+        };
         let timing = Timeouts {
-            heartbeat: chosen(request.heartbeat_ns, now.heartbeat_ns),
-            election: chosen(request.election_ns, now.election_ns),
+            heartbeat: or_current(request.heartbeat_ns, current.heartbeat_ns),
+            election: or_current(request.election_ns, current.election_ns),
         };
         check_cluster_timing(timing).map_err(Status::invalid_argument)?;
         self.node.set_timing(timing).await?;
         tracing::info!(heartbeat = ?timing.heartbeat, election = ?timing.election, "changed the cluster's timing");
-        Ok(Response::new(self.timing_now()))
+        Ok(Response::new(self.current_timing()))
     }
 }
 
 impl Api {
-    fn timing_now(&self) -> TimingResponse {
+    fn current_timing(&self) -> TimingResponse {
         let status = self.node.status();
         let timing = status.timing;
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);

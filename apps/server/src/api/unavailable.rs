@@ -8,8 +8,8 @@ use littleraft::status::Status as ReplicaStatus;
 use serde_json::json;
 use tonic::{Code, Status};
 
-use super::health::{health_page, waiting_repair};
-use super::http::json_page;
+use super::health::{health_response, repair_wait_reason};
+use super::http::json_response;
 use crate::port::http::is_grpc;
 
 /// Returns a router that reports the member as alive but unhealthy, and rejects all other requests
@@ -28,18 +28,18 @@ pub fn router(reason: impl Fn() -> String + Clone + Send + Sync + 'static) -> Ro
 
 /// Returns the [`router`] that reports the state of a repair.
 pub fn repairing(status: impl Fn() -> ReplicaStatus + Clone + Send + Sync + 'static) -> Router {
-    router(move || waiting_repair(&status()).unwrap_or_else(|| "repair in progress".into()))
+    router(move || repair_wait_reason(&status()).unwrap_or_else(|| "repair in progress".into()))
 }
 
 fn respond(request: &Request, reason: &str) -> Response {
     let unavailable = StatusCode::SERVICE_UNAVAILABLE;
     match request.uri().path() {
         _ if is_grpc(request) => Status::unavailable(reason).into_http(),
-        "/health" => health_page(reason),
+        "/health" => health_response(reason),
         path if path.starts_with("/livez") => "ok\n".into_response(),
         path if path.starts_with("/v3") => {
             let code = i32::from(Code::Unavailable);
-            json_page(unavailable, &json!({"code": code, "message": reason}))
+            json_response(unavailable, &json!({"code": code, "message": reason}))
         }
         _ => (unavailable, format!("{reason}\n")).into_response(),
     }

@@ -43,7 +43,7 @@ impl views_server::Views for ViewsService {
         let permit = permit.map_err(|_| too_many_requests())?;
         let reports = self.api.recorder.reports().into_data_stream();
         let views = reports.map(move |data| {
-            let _held = &permit;
+            let _permit = &permit;
             let data = data.map_err(|error| Status::internal(error.to_string()))?;
             Ok(View { data })
         });
@@ -74,5 +74,5 @@ pub fn while_authorized<S: Stream>(
     let reader = api.reader.clone();
     stream
         .take_while(move |_| future::ready(AuthVersion::of(&reader.auth()) == version))
-        .take_until(Box::pin(api.endings.next(false)))
+        .take_until(Box::pin(api.terminator.next(false)))
 }

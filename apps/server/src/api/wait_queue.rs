@@ -30,7 +30,7 @@ use crate::work::Origin;
 const LEASE_TTL: i64 = 60;
 
 /// A client's position in a queue. Dropping it removes the client from the queue, unless
-/// [`stay`](Self::stay) was called.
+/// [`keep`](Self::keep) was called.
 pub struct QueueTicket {
     api: Arc<Api>,
     caller: Caller,
@@ -43,8 +43,8 @@ pub struct QueueTicket {
     /// The response header of the transaction that enqueued the client.
     pub header: Option<ResponseHeader>,
     /// The existing key, if the client was already in the queue.
-    pub before: Option<KeyValue>,
-    stays: bool,
+    pub existing: Option<KeyValue>,
+    is_kept: bool,
 }
 
 impl QueueTicket {
@@ -76,7 +76,7 @@ impl QueueTicket {
             key: key.clone(),
             ..RangeRequest::default()
         };
-        let entered = api
+        let response = api
             .run(
                 &caller,
                 TxnRequest {
@@ -86,17 +86,17 @@ impl QueueTicket {
                 },
             )
             .await?;
-        let before = entered.responses.into_iter().find_map(found);
-        let revision = entered.header.as_ref().map_or(0, |header| header.revision);
+        let existing = response.responses.into_iter().find_map(first_key);
+        let revision = response.header.as_ref().map_or(0, |header| header.revision);
         Ok(Self {
             api: Arc::clone(api),
             caller,
             key,
-            created: before.as_ref().map_or(revision, |kv| kv.create_revision),
+            created: existing.as_ref().map_or(revision, |kv| kv.create_revision),
             lease,
-            header: entered.header,
-            before,
-            stays: false,
+            header: response.header,
+            existing,
+            is_kept: false,
         })
     }
 
@@ -111,7 +111,7 @@ impl QueueTicket {
             max_create_revision: self.created - 1,
             ..oldest(name)
         };
-        let mut ending = pin!(self.api.endings.next(false));
+        let mut termination = pin!(self.api.terminator.next(false));
         loop {
             let (found, revision) = self.api.find(before.clone()).await?;
             let Some(before) = found else {
@@ -121,25 +121,25 @@ impl QueueTicket {
                 puts: false,
                 ..EventFilter::key(before.key)
             };
-            let mut follow = EventFollower::new(&self.api.hub, deletion, revision + 1);
+            let mut follower = EventFollower::new(&self.api.hub, deletion, revision + 1);
             tokio::select! {
                 // If the next event has been compacted, the next iteration looks up the key again.
-                left = follow.next() => drop(left?),
-                status = &mut ending => return Err(status),
+                events = follower.next() => drop(events?),
+                status = &mut termination => return Err(status),
             }
         }
     }
 
     /// Keeps the client in the queue until its key is deleted or its lease expires.
-    pub fn stay(mut self) {
-        self.stays = true;
+    pub fn keep(mut self) {
+        self.is_kept = true;
     }
 }
 
 /// Removes a client that has canceled its request, so that it does not block the rest of the queue.
 impl Drop for QueueTicket {
     fn drop(&mut self) {
-        if self.stays {
+        if self.is_kept {
             return;
         }
         let api = Arc::clone(&self.api);
@@ -191,7 +191,7 @@ impl Api {
                 header: self.complete(response.header),
                 ..response
             }),
-            answer => unreachable!("unexpected response to a transaction: {answer:?}"),
+            response => unreachable!("unexpected response to a transaction: {response:?}"),
         }
     }
 
@@ -240,7 +240,7 @@ pub fn op(request: Request) -> RequestOp {
     }
 }
 
-fn found(response: littleraft_api::etcdserverpb::ResponseOp) -> Option<KeyValue> {
+fn first_key(response: littleraft_api::etcdserverpb::ResponseOp) -> Option<KeyValue> {
     match response.response? {
         Response::ResponseRange(range) => range.kvs.into_iter().next(),
         _ => None,

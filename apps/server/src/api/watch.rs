@@ -9,30 +9,34 @@ use tonic::{Request, Response, Status, Streaming};
 use super::callers::Credentials;
 use super::{Api, requires_leader};
 use crate::store::EventFilter;
-use crate::watch::{Answers, Stream};
+use crate::watch::{Responses, Stream};
 
 /// The Watch service. Its streams outlive the requests that open them.
 pub struct Watches(pub Arc<Api>);
 
 #[tonic::async_trait]
 impl Watch for Watches {
-    type WatchStream = Answers;
+    type WatchStream = Responses;
 
     async fn watch(
         &self,
         request: Request<Streaming<WatchRequest>>,
-    ) -> Result<Response<Answers>, Status> {
+    ) -> Result<Response<Responses>, Status> {
         let needs_leader = requires_leader(request.metadata().as_ref());
-        let ending = Box::pin(self.0.endings.next(needs_leader));
+        let termination = Box::pin(self.0.terminator.next(needs_leader));
         let credentials = Credentials::of(request.metadata().as_ref(), request.extensions());
         let requests = request.into_inner();
         let api = Arc::clone(&self.0);
-        let permit = Box::new(move |wanted: &EventFilter| api.permit_watch(&credentials, wanted));
+        let permit = Box::new(move |filter: &EventFilter| api.permit_watch(&credentials, filter));
         let api = Arc::clone(&self.0);
         let header = Box::new(move |revision| api.header(revision));
         let hub = Arc::clone(&self.0.hub);
-        Ok(Response::new(Stream::answers(
-            hub, header, ending, permit, requests,
+        Ok(Response::new(Stream::responses(
+            hub,
+            header,
+            termination,
+            permit,
+            requests,
         )))
     }
 }

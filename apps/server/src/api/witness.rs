@@ -121,13 +121,13 @@ impl Witness {
         let text = match leader {
             None => format!("{NO_DATA}: try another member; no leader is known"),
             Some(leader) => {
-                let named = self.names.get(&leader.id).map(|name| format!("{name}, "));
-                let named = named.unwrap_or_default();
+                let name_prefix = self.names.get(&leader.id).map(|name| format!("{name}, "));
+                let name_prefix = name_prefix.unwrap_or_default();
                 let id = leader.id;
-                let peers_at = &leader.address;
+                let peer_address = &leader.address;
                 format!(
-                    "{NO_DATA}: try another member, such as the leader, {named}{id:x}, with peer \
-                     address {peers_at}"
+                    "{NO_DATA}: try another member, such as the leader, {name_prefix}{id:x}, with peer \
+                     address {peer_address}"
                 )
             }
         };

@@ -35,21 +35,22 @@ impl Api {
         let is_small =
             || !is_long && self.reader.estimate_command_bytes(&command) <= SMALL_BYTES_MAX;
         let permit = match kib.filter(|kib| *kib == 0 || is_small()) {
-            Some(kib) => connection.unread.take_for_keys(kib).await,
+            Some(kib) => connection.response_budget.take_for_keys(kib).await,
             None => {
-                let weighed = command.clone();
-                let estimate_size = move |reader: &Reader| reader.estimate_command_bytes(&weighed);
+                let estimated = command.clone();
+                let estimate_size =
+                    move |reader: &Reader| reader.estimate_command_bytes(&estimated);
                 self.read(connection, is_long, estimate_size, |_| Ok(()))
                     .await?
                     .0
             }
         };
-        let answer = if is_long {
+        let response = if is_long {
             self.propose_long(connection.origin, caller, command).await
         } else {
             self.node.propose_for(caller, command).await
         };
-        Ok((permit, answer?))
+        Ok((permit, response?))
     }
 
     /// Checks the caller's permissions before any expensive work is done.
@@ -73,18 +74,18 @@ impl Api {
         caller: Caller,
         command: Kind,
     ) -> Result<CommandResponse, Status> {
-        let turn = self.work.long_commands.turn(origin).await;
+        let permit = self.work.long_commands.acquire(origin).await;
         // Earlier commands may have exhausted the quota.
         self.check_quota(self.reader.cost(&command))?;
         let node = self.node.clone();
-        let (answer, answered) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         tokio::spawn(async move {
             let started_at = Instant::now();
             // Fails if the caller has disconnected.
-            drop(answer.send(node.propose_for(caller, command).await));
+            drop(sender.send(node.propose_for(caller, command).await));
             tokio::time::sleep(started_at.elapsed().min(PAUSE_MAX)).await;
-            drop(turn);
+            drop(permit);
         });
-        answered.await.map_err(|_| status::stopped())?
+        receiver.await.map_err(|_| status::stopped())?
     }
 }

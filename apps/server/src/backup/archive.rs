@@ -45,7 +45,7 @@ pub enum ArchiveCommand {
         archive: UrlArgs,
         /// The point in time.
         #[command(flatten)]
-        moment: PointInTimeArgs,
+        point_in_time: PointInTimeArgs,
     },
 }
 
@@ -83,17 +83,19 @@ pub fn inspect(connection: &Connection, command: ArchiveCommand) -> Result<(), S
         ArchiveCommand::Get {
             keys,
             archive,
-            mut moment,
+            mut point_in_time,
         } => {
             let request = keys.request()?;
             // Treat `--rev` like `--revision`, as users of `get --rev` would expect.
-            if request.revision > 0 && !moment.moment.has_time() {
-                moment.revision = moment.revision.or(Some(request.revision.unsigned_abs()));
+            if request.revision > 0 && !point_in_time.point_in_time.has_time() {
+                point_in_time.revision = point_in_time
+                    .revision
+                    .or(Some(request.revision.unsigned_abs()));
             }
-            let archive = moment.moment.open(&archive.archive_url);
+            let archive = point_in_time.point_in_time.open(&archive.archive_url);
             let archive = archive.map_err(ReplayError::from)?;
             let scratch = scratch_dir()?;
-            let store = replay(&archive, moment.target(), scratch.path())?;
+            let store = replay(&archive, point_in_time.target(), scratch.path())?;
             let read = store.past.machine().reader().range(&request);
             let (page, revision) =
                 read.map_err(|rejection| ClientError::from(rejected(rejection)))?;

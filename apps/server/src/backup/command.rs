@@ -99,7 +99,7 @@ pub fn run(connection: &Connection, command: SnapshotCommand) -> Result<(), Snap
             print(&format!("Snapshot saved at {}\n", args.file.display()))
         }
         SnapshotCommand::Status(args) => {
-            let backup = Backup::open(&args).map_err(|error| of(&args.file, error))?;
+            let backup = Backup::open(&args).map_err(|error| file_error(&args.file, error))?;
             print_content(connection, &backup.content)
         }
         SnapshotCommand::Restore(args) if args.mode.access.dry_run => print(&format!(
@@ -115,23 +115,24 @@ pub fn run(connection: &Connection, command: SnapshotCommand) -> Result<(), Snap
 fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     let mut name = args.file.as_os_str().to_owned();
     name.push(".part");
-    let part = PathBuf::from(name);
-    let mut out = data_dir::create(&part).map_err(|error| of(&part, error))?;
+    let partial = PathBuf::from(name);
+    let mut out = data_dir::create(&partial).map_err(|error| file_error(&partial, error))?;
     let received = receive_backup(connection, |chunk| {
-        out.write_all(&chunk).map_err(|error| of(&part, error))
+        out.write_all(&chunk)
+            .map_err(|error| file_error(&partial, error))
     });
     let finish = || {
         out.sync_all()?;
-        let backup = check(&part)?;
+        let backup = check(&partial)?;
         if args.format == BackupFormat::Etcd && !backup.is_etcd_format() {
-            convert(backup, &part)?;
+            convert(backup, &partial)?;
         }
-        data_dir::rename(&part, &args.file)
+        data_dir::rename(&partial, &args.file)
     };
-    let saved = received.and_then(|()| finish().map_err(|error| of(&args.file, error)));
+    let saved = received.and_then(|()| finish().map_err(|error| file_error(&args.file, error)));
     if saved.is_err() {
         // Best-effort cleanup; the original error is the one to report.
-        drop(fs::remove_file(&part));
+        drop(fs::remove_file(&partial));
     }
     saved
 }
@@ -152,7 +153,7 @@ fn convert(backup: Backup, path: &Path) -> io::Result<()> {
     check(path).map(drop)
 }
 
-fn of(path: &Path, source: io::Error) -> SnapshotError {
+fn file_error(path: &Path, source: io::Error) -> SnapshotError {
     let path = path.into();
     SnapshotError::File { path, source }
 }
@@ -195,9 +196,12 @@ fn restored(restored: &RestoredMember, mode: &RestoreMode) -> String {
     let (next, note) = match origin {
         DataOrigin::Backup => (same_file, ""),
         DataOrigin::Etcd => (same_file, REVISIONS_CONTINUE),
-        DataOrigin::Archive { moment, timeline } => {
+        DataOrigin::Archive {
+            point_in_time,
+            timeline,
+        } => {
             let next = format!(
-                "It contains the keys as of {moment}.\n{}\n\
+                "It contains the keys as of {point_in_time}.\n{}\n\
                  Then start all members with their previous flags",
                 mode.next_step(*timeline)
             );

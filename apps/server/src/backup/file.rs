@@ -46,7 +46,7 @@ pub struct Backup {
 
 #[derive(Debug)]
 enum Format {
-    Ours(File),
+    Native(File),
     Etcd(Box<etcd::Snapshot>),
     /// The store file of a stopped member.
     Store(PathBuf),
@@ -93,7 +93,7 @@ impl Backup {
         if is_store(&file) {
             return Self::open_store_file(args, bytes);
         }
-        let is_etcd_format = etcd::Snapshot::is_in(&file)?;
+        let is_etcd_format = etcd::Snapshot::has_magic(&file)?;
         let has_hash = bytes % BLOCK_BYTES == HASH_BYTES;
         match has_hash {
             _ if args.skip_hash_check && is_etcd_format => {}
@@ -108,7 +108,7 @@ impl Backup {
         } else {
             file.rewind()?;
             let summary = summary(&mut BufReader::with_capacity(BUFFER_BYTES, &file))?;
-            (summary, Format::Ours(file))
+            (summary, Format::Native(file))
         };
         let content = BackupSummary { summary, bytes };
         Ok(Self { content, format })
@@ -138,12 +138,12 @@ impl Backup {
     /// Returns an error if the file cannot be read or the store cannot be written.
     pub fn restore(self, store: &mut Store) -> io::Result<()> {
         match self.format {
-            Format::Ours(file) => store.restore(&mut reader(file, "restoring")?),
+            Format::Native(file) => store.restore(&mut reader(file, "restoring")?),
             Format::Store(path) => copy(&open_store(&path)?, store),
             Format::Etcd(snapshot) => {
                 let bar = progress::count("restoring", self.content.summary.records);
                 let records = bar.wrap_iter(snapshot.records()?);
-                store.replace(snapshot.point().clone(), records)
+                store.replace(snapshot.checkpoint().clone(), records)
             }
         }
     }
@@ -156,7 +156,7 @@ impl Backup {
     /// Returns an error if an I/O operation fails.
     pub fn write_for_etcd(self, out: &mut File) -> io::Result<()> {
         match self.format {
-            Format::Ours(file) => etcd::write(&mut reader(file, "converting")?, out),
+            Format::Native(file) => etcd::write(&mut reader(file, "converting")?, out),
             Format::Store(path) => {
                 read_snapshot(&open_store(&path)?, |snapshot| etcd::write(snapshot, out))
             }
@@ -175,20 +175,20 @@ fn open_store(path: &Path) -> io::Result<Store> {
 }
 
 /// Rewinds a file and wraps it in a reader with a progress bar.
-fn reader(mut file: File, what: &'static str) -> io::Result<impl Read> {
+fn reader(mut file: File, message: &'static str) -> io::Result<impl Read> {
     file.rewind()?;
-    let bar = progress::bytes(what, file.metadata()?.len());
+    let bar = progress::bytes(message, file.metadata()?.len());
     Ok(bar.wrap_read(BufReader::with_capacity(BUFFER_BYTES, file)))
 }
 
 /// Verifies the SHA-256 checksum at the end of a file.
 fn check_hash(file: &mut File, bytes: u64) -> io::Result<()> {
     let read = progress::bytes("checking", bytes).wrap_read(file);
-    let mut whole = BufReader::with_capacity(BUFFER_BYTES, read).take(bytes - HASH_BYTES);
+    let mut content = BufReader::with_capacity(BUFFER_BYTES, read).take(bytes - HASH_BYTES);
     let mut hash = Sha256::new();
-    io::copy(&mut whole, &mut hash)?;
+    io::copy(&mut content, &mut hash)?;
     let mut expected = Vec::new();
-    whole.into_inner().read_to_end(&mut expected)?;
+    content.into_inner().read_to_end(&mut expected)?;
     if hash.finalize()[..] == expected[..] {
         Ok(())
     } else {
@@ -196,8 +196,8 @@ fn check_hash(file: &mut File, bytes: u64) -> io::Result<()> {
     }
 }
 
-fn corrupt(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what)
+fn corrupt(reason: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 struct HashingWriter<'a> {

@@ -22,7 +22,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 pub struct PointInTimeArgs {
     /// The flags that select it by timestamp.
     #[command(flatten)]
-    pub moment: RecoveryTargetArgs,
+    pub point_in_time: RecoveryTargetArgs,
     /// Revision to use instead of --at; selects the last state in which this revision was current.
     #[arg(long, conflicts_with_all = ["at", "at_cluster_time"])]
     pub revision: Option<u64>,
@@ -30,13 +30,15 @@ pub struct PointInTimeArgs {
 
 impl PointInTimeArgs {
     pub(super) fn is_given(&self) -> bool {
-        self.moment.has_time() || self.moment.from_timeline.is_some() || self.revision.is_some()
+        self.point_in_time.has_time()
+            || self.point_in_time.from_timeline.is_some()
+            || self.revision.is_some()
     }
 
     pub(super) fn target(&self) -> RecoveryTarget<Store> {
         match self.revision {
             Some(revision) => RecoveryTarget::Revision(revision, Store::revision),
-            None => self.moment.moment(),
+            None => self.point_in_time.moment(),
         }
     }
 }
@@ -52,7 +54,7 @@ pub(super) fn replay(
     target: RecoveryTarget<Store>,
     parent: &Path,
 ) -> Result<ReplayedState<Store>, ReplayError> {
-    let _sign = progress::busy("replaying");
+    let _spinner = progress::busy("replaying");
     ReplayedState::unchecked(archive, target, parent, empty_store)
 }
 
@@ -80,13 +82,13 @@ pub(super) fn read_snapshot<T>(
     let mut view = source.snapshot()?;
     let (from, to) = io::pipe()?;
     thread::scope(|scope| {
-        let writing = scope.spawn(move || {
+        let writer = scope.spawn(move || {
             let mut to = BufWriter::with_capacity(BUFFER_BYTES, to);
             view.write_to(&mut to).and_then(|()| to.flush())
         });
         let result = read(&mut BufReader::with_capacity(BUFFER_BYTES, from));
         // A failure at one end of the pipe also breaks the other end, so report the root cause.
-        match writing.join().expect("snapshot writer should not panic") {
+        match writer.join().expect("snapshot writer should not panic") {
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
             _ => result,
         }

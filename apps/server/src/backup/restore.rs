@@ -49,7 +49,7 @@ pub struct RestoreArgs {
     pub mark_compacted: bool,
     /// The point in time, if restoring from an archive.
     #[command(flatten)]
-    pub moment: PointInTimeArgs,
+    pub point_in_time: PointInTimeArgs,
     /// The timeline to join, and whether to write the data directory and the archive.
     #[command(flatten)]
     pub mode: RestoreMode,
@@ -63,7 +63,7 @@ impl RestoreArgs {
             .to_str()
             .filter(|url| url.contains("://") || source.is_dir())
         {
-            None if self.moment.is_given() || self.mode.timeline.is_some() => {
+            None if self.point_in_time.is_given() || self.mode.timeline.is_some() => {
                 Err(RestoreError::NoArchive(source.clone()))
             }
             url => Ok(url),
@@ -75,9 +75,9 @@ impl RestoreArgs {
         self.data_dir.clone().unwrap_or_else(default)
     }
 
-    fn of_fill(&self, source: io::Error) -> RestoreError {
+    fn fill_error(&self, source: io::Error) -> RestoreError {
         match source.kind() {
-            io::ErrorKind::InvalidData => self.of_file(source),
+            io::ErrorKind::InvalidData => self.file_error(source),
             // Do not attribute errors such as a full disk to the backup.
             _ => RestoreError::DataDir {
                 path: self.data_dir(),
@@ -86,7 +86,7 @@ impl RestoreArgs {
         }
     }
 
-    fn of_file(&self, source: io::Error) -> RestoreError {
+    fn file_error(&self, source: io::Error) -> RestoreError {
         let path = self.backup.file.clone();
         RestoreError::File { path, source }
     }
@@ -159,7 +159,7 @@ pub enum DataOrigin {
     /// A point in time in an archive.
     Archive {
         /// A description of the point in time.
-        moment: String,
+        point_in_time: String,
         /// The timeline of the new cluster.
         timeline: TimelineId,
     },
@@ -223,23 +223,23 @@ fn from_file(
     member: impl Fn(&str) -> Restoration,
     dir: &Path,
 ) -> Result<RestoreOutcome, RestoreError> {
-    let backup = Backup::open(&args.backup).map_err(|error| args.of_file(error))?;
-    let usual = if backup.is_etcd_format() {
+    let backup = Backup::open(&args.backup).map_err(|error| args.file_error(error))?;
+    let default_bump = if backup.is_etcd_format() {
         None
     } else {
         Some(BUMP)
     };
-    let bump = args.bump_revision.or(usual);
+    let bump = args.bump_revision.or(default_bump);
     let summary = backup.content.summary;
     let mut member = member(&format!("{:x}-{:x}", summary.revision, summary.hash));
     if let Some(by) = bump {
         member = member.first_command(bump::raise(by));
     }
-    let cluster = make(
+    let cluster = create_member(
         dir,
         &member,
         |store| backup.restore(store),
-        |error| args.of_fill(error),
+        |error| args.fill_error(error),
     )?;
     let revision = summary.revision.saturating_add_unsigned(bump.unwrap_or(0));
     Ok((
@@ -256,40 +256,43 @@ fn from_archive(
     member: Restoration,
     dir: &Path,
 ) -> Result<RestoreOutcome, RestoreError> {
-    let archive = args.mode.open(url, &args.moment.moment);
+    let archive = args.mode.open(url, &args.point_in_time.point_in_time);
     let archive = archive.map_err(ReplayError::from)?;
-    let target = args.mode.target(args.moment.target());
+    let target = args.mode.target(args.point_in_time.target());
     let old = replay(&archive, target, &dir.with_file_name(""))?;
     let source = old.past.machine();
-    let own = source.revision();
+    let source_revision = source.revision();
     let headroom = args.bump_revision.unwrap_or(BUMP);
-    let branched = old.past.branch(member, own, headroom);
+    let branched = old.past.branch(member, source_revision, headroom);
     let (member, Branch { id, revision }) = branched.map_err(ReplayError::from)?;
-    let member = member.first_command(bump::raise(revision.saturating_sub(own)));
-    let cluster = make(
+    let member = member.first_command(bump::raise(revision.saturating_sub(source_revision)));
+    let cluster = create_member(
         dir,
         &member,
         |store| copy(source, store),
-        |error| args.of_fill(error),
+        |error| args.fill_error(error),
     )?;
-    let moment = describe(&old);
+    let point_in_time = describe(&old);
     let timeline = id;
-    let origin = DataOrigin::Archive { moment, timeline };
+    let origin = DataOrigin::Archive {
+        point_in_time,
+        timeline,
+    };
     Ok((cluster, revision.cast_signed(), origin, describe(&old)))
 }
 
 /// Creates a member's log and store in `dir` and returns the cluster ID.
-fn make(
+fn create_member(
     dir: &Path,
     member: &Restoration,
     fill: impl FnOnce(&mut Store) -> io::Result<()>,
-    explain: impl FnOnce(io::Error) -> RestoreError,
+    map_error: impl FnOnce(io::Error) -> RestoreError,
 ) -> Result<u64, RestoreError> {
     let cluster = restore_cluster(dir, member)?;
-    data_dir::make_staged(&state_dir(dir))?;
+    data_dir::create_staged_dir(&state_dir(dir))?;
     let mut store = Store::open(&store_file(dir))?;
     let (position, library) = member.machine_at();
     let filled = fill(&mut store).and_then(|()| store.commit(position, &library));
-    filled.map_err(explain)?;
+    filled.map_err(map_error)?;
     Ok(cluster)
 }

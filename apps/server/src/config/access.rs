@@ -2,7 +2,7 @@
 
 use clap::{ArgAction, Args};
 
-use super::listed;
+use super::split_list;
 
 /// Access restrictions for the client ports.
 #[derive(Args, Clone, Debug)]
@@ -46,7 +46,7 @@ pub struct Access {
     /// Whether the JSON gateway is enabled.
     pub has_gateway: bool,
     /// The maximum number of concurrent requests per connection, if configured.
-    pub calls_max: Option<u32>,
+    pub streams_max: Option<u32>,
     /// The maximum number of learners. A learner puts as much load on the leader as a voter.
     pub learners_max: usize,
 }
@@ -61,7 +61,7 @@ impl AccessArgs {
             origins: AllowList::new(self.cors.as_deref()),
             hosts: AllowList::new(self.host_whitelist.as_deref()),
             has_gateway: self.enable_grpc_gateway,
-            calls_max: Some(self.max_concurrent_streams).filter(|limit| *limit > 0),
+            streams_max: Some(self.max_concurrent_streams).filter(|limit| *limit > 0),
             learners_max: self.experimental_max_learners.unwrap_or(self.max_learners),
         }
     }
@@ -69,7 +69,7 @@ impl AccessArgs {
 
 impl AllowList {
     fn new(flag: Option<&str>) -> Self {
-        let names = flag.into_iter().flat_map(listed);
+        let names = flag.into_iter().flat_map(split_list);
         Self(
             names
                 .map(|name| name.trim_end_matches('/').into())
@@ -78,12 +78,12 @@ impl AllowList {
     }
 
     /// Returns whether the flag was given.
-    pub fn is_given(&self) -> bool {
+    pub fn is_set(&self) -> bool {
         !self.0.is_empty()
     }
 
     /// Returns whether the list contains `name` explicitly.
-    pub fn names(&self, name: &str) -> bool {
+    pub fn contains(&self, name: &str) -> bool {
         self.0
             .iter()
             .any(|allowed| allowed.eq_ignore_ascii_case(name))
@@ -91,6 +91,6 @@ impl AllowList {
 
     /// Returns whether the list contains `name` or `*`.
     pub fn allows(&self, name: &str) -> bool {
-        self.names(name) || self.names("*")
+        self.contains(name) || self.contains("*")
     }
 }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 /// Normalizes an address: converts it to lowercase, compresses IPv6 addresses, and removes a
 /// trailing dot from the host and leading zeros from the port. Member IDs are derived from the
 /// result, so the normalization must never change or depend on DNS.
-pub(super) fn usual(address: &str) -> String {
+pub(super) fn normalize(address: &str) -> String {
     if let Ok(literal) = address.parse::<SocketAddr>() {
         return literal.to_string();
     }
@@ -18,20 +18,24 @@ pub(super) fn usual(address: &str) -> String {
 }
 
 /// Returns whether two addresses are equivalent on every host.
-pub(crate) fn is_same(one: &str, other: &str) -> bool {
-    let meant = |address| match usual(address) {
-        usual if usual.starts_with("localhost:") => usual.replacen("localhost", "127.0.0.1", 1),
-        usual => usual,
+pub(crate) fn is_same(a: &str, other: &str) -> bool {
+    let canonical = |address| match normalize(address) {
+        normalized if normalized.starts_with("localhost:") => {
+            normalized.replacen("localhost", "127.0.0.1", 1)
+        }
+        normalized => normalized,
     };
-    meant(one) == meant(other)
+    canonical(a) == canonical(other)
 }
 
 /// Returns whether two addresses resolve to the same endpoint on this host. May perform a DNS
 /// lookup.
-pub(crate) fn is_same_endpoint(one: &str, other: &str) -> bool {
-    is_same(one, other) || {
-        let ours = resolve_all(one);
-        resolve_all(other).iter().any(|place| ours.contains(place))
+pub(crate) fn is_same_endpoint(a: &str, other: &str) -> bool {
+    is_same(a, other) || {
+        let resolved = resolve_all(a);
+        resolve_all(other)
+            .iter()
+            .any(|endpoint| resolved.contains(endpoint))
     }
 }
 

@@ -8,15 +8,15 @@ use super::urls::Url;
 /// Returns the client URL to advertise. As in etcd, a wildcard listen address is replaced by the
 /// host of the peer URL. If that host is a loopback address, the address of the interface with the
 /// default route is used instead.
-pub(super) fn url(listens: Url<'_>, own: &InitialMember) -> String {
-    let scheme = if listens.is_tls { "https" } else { "http" };
-    let (host, port) = split_host_port(listens.authority);
+pub(super) fn url(listen_url: Url<'_>, own: &InitialMember) -> String {
+    let scheme = if listen_url.is_tls { "https" } else { "http" };
+    let (host, port) = split_host_port(listen_url.authority);
     if !literal(host).is_some_and(|address| address.is_unspecified()) {
         return format!("{scheme}://{host}:{port}");
     }
     let (peer_host, _) = split_host_port(&own.peer_address);
     let host = if is_loopback(peer_host) {
-        sender().unwrap_or_else(|| peer_host.into())
+        outbound_ip().unwrap_or_else(|| peer_host.into())
     } else {
         peer_host.into()
     };
@@ -38,7 +38,7 @@ fn literal(host: &str) -> Option<IpAddr> {
 }
 
 /// Returns the source address that this host uses for outgoing traffic.
-fn sender() -> Option<String> {
+fn outbound_ip() -> Option<String> {
     let socket = UdpSocket::bind(("0.0.0.0", 0)).ok()?;
     // Connecting a UDP socket selects a route without sending anything. 192.0.2.1 is reserved for
     // documentation (RFC 5737).
@@ -62,22 +62,23 @@ mod tests {
             peer_address: peer_address.into(),
             is_witness: false,
         };
-        let elsewhere = own("db1:2380");
-        for (listens, published) in [
+        let remote = own("db1:2380");
+        for (listen_url, published) in [
             ("http://0.0.0.0:2379", "http://db1:2379"),
             ("https://[::]:2379", "https://db1:2379"),
             ("https://[0::0]:2379", "https://db1:2379"),
             ("http://10.0.0.1:2379", "http://10.0.0.1:2379"),
         ] {
-            let listens = parse("--listen-client-urls", listens).expect("URL should be valid");
-            assert_eq!(url(listens, &elsewhere), published);
+            let listen_url =
+                parse("--listen-client-urls", listen_url).expect("URL should be valid");
+            assert_eq!(url(listen_url, &remote), published);
         }
-        let all =
+        let wildcard =
             parse("--listen-client-urls", "http://0.0.0.0:2379").expect("URL should be valid");
-        let alone = url(all, &own("localhost:2380"));
+        let advertised = url(wildcard, &own("localhost:2380"));
         assert!(
-            !alone.contains("0.0.0.0") && alone.ends_with(":2379"),
-            "{alone}"
+            !advertised.contains("0.0.0.0") && advertised.ends_with(":2379"),
+            "{advertised}"
         );
     }
 }

@@ -5,7 +5,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use super::listed;
+use super::split_list;
 
 /// A comma-separated list of names. A certificate must match at least one of the names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,8 +21,8 @@ impl AllowedNames {
     pub(crate) fn allow(&self, certificate: &[u8]) -> bool {
         match self {
             Self::Common(names) => common_name(certificate)
-                .is_some_and(|own| listed(names).any(|allowed| allowed == own)),
-            Self::Hosts(hosts) => listed(hosts).any(|host| match ServerName::try_from(host) {
+                .is_some_and(|name| split_list(names).any(|allowed| allowed == name)),
+            Self::Hosts(hosts) => split_list(hosts).any(|host| match ServerName::try_from(host) {
                 Ok(host) => is_valid_for(certificate, &host),
                 Err(_) => has_pattern(certificate, host),
             }),

@@ -21,7 +21,7 @@ type BoxError = Box<dyn Error + Send + Sync>;
 
 /// The credentials for one connection.
 pub(super) struct Generated {
-    pub own: CertificateDer<'static>,
+    pub certificate: CertificateDer<'static>,
     key: PrivateKeyDer<'static>,
     trust: Trust,
 }
@@ -37,35 +37,43 @@ pub(super) fn tls(provider: CryptoProvider) -> Tls {
 }
 
 fn client_config(provider: Arc<CryptoProvider>) -> Result<ClientConfig, BoxError> {
-    let Generated { own, key, trust } = generate()?;
+    let Generated {
+        certificate,
+        key,
+        trust,
+    } = generate()?;
     Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .dangerous()
         .with_custom_certificate_verifier(trust.server_verifier()?)
-        .with_client_auth_cert(vec![own], key)?)
+        .with_client_auth_cert(vec![certificate], key)?)
 }
 
 fn server_config(provider: Arc<CryptoProvider>) -> Result<ServerConfig, BoxError> {
-    let Generated { own, key, trust } = generate()?;
+    let Generated {
+        certificate,
+        key,
+        trust,
+    } = generate()?;
     Ok(ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(trust.client_verifier()?)
-        .with_single_cert(vec![own], key)?)
+        .with_single_cert(vec![certificate], key)?)
 }
 
 pub(super) fn generate() -> Result<Generated, rcgen::Error> {
-    let known = PrivatePkcs8KeyDer::from([ED25519, &[0; 32]].concat());
-    let known = KeyPair::from_pkcs8_der_and_sign_algo(&known, &PKCS_ED25519)?;
-    let mut authority = CertificateParams::default();
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority = CertifiedIssuer::self_signed(authority, known)?;
+    let ca_key = PrivatePkcs8KeyDer::from([ED25519, &[0; 32]].concat());
+    let ca_key = KeyPair::from_pkcs8_der_and_sign_algo(&ca_key, &PKCS_ED25519)?;
+    let mut ca = CertificateParams::default();
+    ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let ca = CertifiedIssuer::self_signed(ca, ca_key)?;
     let key = KeyPair::generate()?;
-    let own = CertificateParams::new([NAME.to_owned()])?.signed_by(&key, &authority)?;
+    let certificate = CertificateParams::new([NAME.to_owned()])?.signed_by(&key, &ca)?;
     Ok(Generated {
-        own: own.into(),
+        certificate: certificate.into(),
         key: PrivatePkcs8KeyDer::from(key.serialize_der()).into(),
         trust: Trust {
-            authorities: vec![authority.der().clone()],
+            authorities: vec![ca.der().clone()],
             server_name: Some(NAME.try_into().expect("the name should be valid")),
             ..Trust::default()
         },

@@ -61,7 +61,7 @@ pub struct ClientCertificateArgs {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificates {
     /// The server's certificate chain.
-    pub own: PathBuf,
+    pub certificate: PathBuf,
     /// The server's private key.
     pub key: PathBuf,
     /// The CA certificates for verifying clients. If `None`, client certificates are not required.
@@ -83,10 +83,14 @@ impl ClientCertificateArgs {
         data_dir: &Path,
         cipher_suites: &[u16],
     ) -> Option<Certificates> {
-        let made = data_dir.join("fixtures/client");
-        let (own, key, is_self_signed) = match (&self.cert_file, &self.key_file) {
-            (Some(own), Some(key)) => (own.clone(), key.clone(), false),
-            _ if self.auto_tls => (made.join("cert.pem"), made.join("key.pem"), true),
+        let generated_dir = data_dir.join("fixtures/client");
+        let (certificate, key, is_self_signed) = match (&self.cert_file, &self.key_file) {
+            (Some(certificate), Some(key)) => (certificate.clone(), key.clone(), false),
+            _ if self.auto_tls => (
+                generated_dir.join("cert.pem"),
+                generated_dir.join("key.pem"),
+                true,
+            ),
             _ => return None,
         };
         let common = self
@@ -95,7 +99,7 @@ impl ClientCertificateArgs {
             .map(AllowedNames::Common);
         let hosts = self.client_cert_allowed_hostname.clone();
         Some(Certificates {
-            own,
+            certificate,
             key,
             trusted: self.trusted_ca_file.clone(),
             revoked: self.client_crl_file.clone(),

@@ -23,13 +23,13 @@ impl CertificateSource {
     pub(crate) fn read(&self) -> Vec<CertificateDer<'static>> {
         match &self.file {
             Some(file) => pem::certificates(file).unwrap_or_default(),
-            None => Vec::from_iter(auto_tls::generate().map(|generated| generated.own)),
+            None => Vec::from_iter(auto_tls::generate().map(|generated| generated.certificate)),
         }
     }
 }
 
 /// Returns the certificate sources of the client ports, and of the peer port if it uses TLS.
-pub(super) fn of(
+pub(super) fn sources(
     ports: &[ClientPort],
     peer: Option<&PeerCertificateArgs>,
 ) -> Vec<CertificateSource> {
@@ -42,14 +42,14 @@ pub(super) fn of(
         } else {
             "--cert-file"
         };
-        sources.extend(in_file(flag, Some(&client.own)));
+        sources.extend(in_file(flag, Some(&client.certificate)));
         sources.extend(in_file("--trusted-ca-file", client.trusted.as_ref()));
     }
-    sources.extend(peer.into_iter().flat_map(of_peers));
+    sources.extend(peer.into_iter().flat_map(peer_sources));
     sources
 }
 
-fn of_peers(args: &PeerCertificateArgs) -> Vec<CertificateSource> {
+fn peer_sources(args: &PeerCertificateArgs) -> Vec<CertificateSource> {
     if args.peer_cert_file.is_none() {
         let flag = "--peer-auto-tls";
         return vec![CertificateSource { flag, file: None }];
@@ -59,8 +59,8 @@ fn of_peers(args: &PeerCertificateArgs) -> Vec<CertificateSource> {
         ("--peer-client-cert-file", &args.peer_client_cert_file),
         ("--peer-trusted-ca-file", &args.peer_trusted_ca_file),
     ];
-    let given = files.map(|(flag, file)| in_file(flag, file.as_ref()));
-    given.into_iter().flatten().collect()
+    let sources = files.map(|(flag, file)| in_file(flag, file.as_ref()));
+    sources.into_iter().flatten().collect()
 }
 
 fn in_file(flag: &'static str, file: Option<&PathBuf>) -> Option<CertificateSource> {

@@ -4,7 +4,7 @@ use apps_common::tls::trust::provider;
 use clap::{Args, ValueEnum};
 use tokio_rustls::rustls::SupportedCipherSuite;
 
-use super::{ConfigError, listed};
+use super::{ConfigError, split_list};
 
 /// TLS versions and cipher suites.
 #[derive(Args, Clone, Debug)]
@@ -57,20 +57,20 @@ impl CipherArgs {
 /// one name is known.
 fn named(
     names: &str,
-    all: &[SupportedCipherSuite],
+    supported: &[SupportedCipherSuite],
 ) -> Result<Vec<SupportedCipherSuite>, ConfigError> {
     let mut found = Vec::new();
-    for wanted in listed(names) {
+    for requested in split_list(names) {
         // Go also accepts the ChaCha20 names without the hash suffix.
-        let is_meant =
-            |suite: &&_| [wanted.into(), format!("{wanted}_SHA256")].contains(&name(suite));
-        match all.iter().find(is_meant) {
+        let is_match =
+            |suite: &&_| [requested.into(), format!("{requested}_SHA256")].contains(&name(suite));
+        match supported.iter().find(is_match) {
             Some(suite) => found.push(*suite),
-            None => tracing::warn!("--cipher-suites: {wanted} is not supported"),
+            None => tracing::warn!("--cipher-suites: {requested} is not supported"),
         }
     }
     if found.is_empty() {
-        let known = all.iter().map(name).collect::<Vec<_>>().join(", ");
+        let known = supported.iter().map(name).collect::<Vec<_>>().join(", ");
         return Err(ConfigError::NoCipherSuite { known });
     }
     Ok(found)

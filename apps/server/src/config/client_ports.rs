@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::urls::{listed, parse, resolve, several, socket};
+use super::urls::{parse, resolve, socket, split_list, url_list};
 use super::{Address, Certificates, ConfigError, ServeArgs};
 
 /// A client port.
@@ -17,9 +17,9 @@ pub struct ClientPort {
     /// The TLS configuration, if the port accepts TLS.
     pub certificates: Option<Certificates>,
     /// Whether the port accepts plaintext connections.
-    pub is_open: bool,
+    pub allows_plaintext: bool,
     /// The services on this port.
-    pub content: PortServices,
+    pub services: PortServices,
 }
 
 /// The services on a port.
@@ -34,11 +34,11 @@ pub enum PortServices {
     /// Only the monitoring endpoints.
     Metrics,
     /// The dashboard.
-    Page,
+    Dashboard,
 }
 
 /// Returns all ports configured by the flags.
-pub(super) fn of(
+pub(super) fn from_args(
     args: &ServeArgs,
     data_dir: &Path,
     cipher_suites: &[u16],
@@ -53,39 +53,39 @@ pub(super) fn of(
         );
     }
     if args.witness && args.listen_dashboard_urls.is_some() {
-        return Err(ConfigError::WitnessPage);
+        return Err(ConfigError::WitnessDashboard);
     }
     let http = &args.listen_client_http_urls;
     let metrics = &args.listen_metrics_urls;
-    let content = match http {
+    let services = match http {
         Some(_) => PortServices::Grpc,
         None => PortServices::All,
     };
     let flag = "--listen-client-urls";
     let mut ports = Vec::new();
-    for url in several(flag, &args.listen_client_urls)? {
-        ports.push(client_port(flag, url, content, certificates.as_ref())?);
+    for url in url_list(flag, &args.listen_client_urls)? {
+        ports.push(client_port(flag, url, services, certificates.as_ref())?);
     }
-    for (flag, urls, content) in [
+    for (flag, urls, services) in [
         ("--listen-client-http-urls", http, PortServices::Http),
         ("--listen-metrics-urls", metrics, PortServices::Metrics),
         (
             "--listen-dashboard-urls",
             &args.listen_dashboard_urls,
-            PortServices::Page,
+            PortServices::Dashboard,
         ),
     ] {
-        for url in urls.iter().flat_map(|list| listed(list)) {
-            ports.push(client_port(flag, url, content, certificates.as_ref())?);
+        for url in urls.iter().flat_map(|list| split_list(list)) {
+            ports.push(client_port(flag, url, services, certificates.as_ref())?);
         }
     }
-    Ok(joined(ports))
+    Ok(merge_duplicates(ports))
 }
 
 fn client_port(
     flag: &'static str,
     url: &str,
-    content: PortServices,
+    services: PortServices,
     certificates: Option<&Certificates>,
 ) -> Result<ClientPort, ConfigError> {
     let (address, is_tls) = match socket(url) {
@@ -104,12 +104,12 @@ fn client_port(
             });
         }
         (false, Some(_)) => {
-            let with = if socket(url).is_some() {
+            let scheme = if socket(url).is_some() {
                 "unixs"
             } else {
                 "https"
             };
-            tracing::warn!("{flag}: {url} does not use TLS; use {with}:// to enable it");
+            tracing::warn!("{flag}: {url} does not use TLS; use {scheme}:// to enable it");
         }
         _ => {}
     }
@@ -119,21 +119,21 @@ fn client_port(
         host: parse(flag, url).ok().map(|parts| parts.host().into()),
         address,
         certificates,
-        is_open: !is_tls,
-        content,
+        allows_plaintext: !is_tls,
+        services,
     })
 }
 
 /// Merges URLs that refer to the same port. As in etcd, one port can accept both TLS and plaintext
 /// connections.
-fn joined(urls: Vec<ClientPort>) -> Vec<ClientPort> {
+fn merge_duplicates(urls: Vec<ClientPort>) -> Vec<ClientPort> {
     let mut ports: Vec<ClientPort> = Vec::new();
     for url in urls {
         let is_same =
-            |port: &&mut ClientPort| (&port.address, port.content) == (&url.address, url.content);
+            |port: &&mut ClientPort| (&port.address, port.services) == (&url.address, url.services);
         match ports.iter_mut().find(is_same) {
             Some(port) => {
-                port.is_open |= url.is_open;
+                port.allows_plaintext |= url.allows_plaintext;
                 port.certificates = port.certificates.take().or(url.certificates);
             }
             None => ports.push(url),

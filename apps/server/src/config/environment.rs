@@ -38,12 +38,12 @@ mod tests {
             "ETCD_SERVICE_HOST",
             "HOME",
         ];
-        let said = warnings(names.map(Into::into));
-        let no_setting = "ignoring unknown environment variable";
-        let misspelt = format!("{no_setting} ETCD_NMAE; did you mean ETCD_NAME?");
+        let logged = warnings(names.map(Into::into));
+        let prefix = "ignoring unknown environment variable";
+        let misspelled = format!("{prefix} ETCD_NMAE; did you mean ETCD_NAME?");
         // Kubernetes sets `ETCD_SERVICE_HOST` if there is a service named etcd.
         let [one, other] =
-            ["LITTLE_RAFT_Q", "ETCD_SERVICE_HOST"].map(|name| format!("{no_setting} {name}"));
-        assert_eq!(said, [misspelt, one, other]);
+            ["LITTLE_RAFT_Q", "ETCD_SERVICE_HOST"].map(|name| format!("{prefix} {name}"));
+        assert_eq!(logged, [misspelled, one, other]);
     }
 }

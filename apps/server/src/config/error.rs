@@ -79,7 +79,7 @@ pub enum ConfigError {
     },
     /// A name or URL is given twice.
     #[error("--initial-cluster: {what} is listed twice")]
-    Twice {
+    Duplicate {
         /// The name or URL.
         what: String,
     },
@@ -165,7 +165,7 @@ pub enum ConfigError {
     #[error(
         "--listen-dashboard-urls: a witness cannot serve the dashboard; set this flag on another member"
     )]
-    WitnessPage,
+    WitnessDashboard,
     /// None of the listed cipher suites is supported.
     #[error("--cipher-suites contains no supported suite (supported: {known})")]
     NoCipherSuite {

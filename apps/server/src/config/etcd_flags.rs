@@ -169,7 +169,7 @@ fn consequence(flag: &str) -> &'static str {
 }
 
 fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let rejected = REJECTED.iter().map(|(flag, usual, _)| (*flag, *usual));
+    let rejected = REJECTED.iter().map(|(flag, default, _)| (*flag, *default));
     UNUSED.iter().copied().chain(rejected)
 }
 
@@ -185,11 +185,11 @@ fn parse_gate(gate: &str) -> Option<(&str, bool)> {
 
 impl FromArgMatches for EtcdFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let asks_for_more = |(flag, usual): &(&str, &str)| {
+        let differs_from_default = |(flag, default): &(&str, &str)| {
             let value = matches.get_one::<String>(flag);
-            value.is_some_and(|value| value != usual)
+            value.is_some_and(|value| value != default)
         };
-        let mut given = Vec::from_iter(all().filter(asks_for_more).map(|(flag, _)| flag));
+        let mut given = Vec::from_iter(all().filter(differs_from_default).map(|(flag, _)| flag));
         let gates = matches.get_one::<String>("feature-gates");
         let mut checkpoints_leases = false;
         let mut has_other_gates = false;
@@ -216,9 +216,9 @@ impl FromArgMatches for EtcdFlags {
 
 impl Args for EtcdFlags {
     fn augment_args(command: Command) -> Command {
-        command.args(all().map(|(flag, usual)| {
+        command.args(all().map(|(flag, default)| {
             let arg = Arg::new(flag).long(flag).hide(true).action(ArgAction::Set);
-            match usual {
+            match default {
                 // As in Go, a boolean flag takes an optional value after an equals sign.
                 "true" | "false" => arg
                     .num_args(0..=1)

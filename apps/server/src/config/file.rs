@@ -127,9 +127,9 @@ fn warning(serve: &Command, name: &str) -> String {
     let listed: Vec<String> = listed
         .filter_map(|arg| Some(arg.get_long()?.into()))
         .collect();
-    let meant = nearest(name, &listed).map(|flag| format!("; did you mean {flag}?"));
-    let meant = meant.unwrap_or_default();
-    format!("ignoring unknown setting {name}{meant}")
+    let suggestion = nearest(name, &listed).map(|flag| format!("; did you mean {flag}?"));
+    let suggestion = suggestion.unwrap_or_default();
+    format!("ignoring unknown setting {name}{suggestion}")
 }
 
 /// Returns clap's error message without the usage hints.
@@ -198,8 +198,8 @@ nmae: db2
         let peer = args.peer_certificates;
         assert_eq!(peer.peer_trusted_ca_file, Some("ca.pem".into()));
         assert_eq!(peer.peer_client_key_file, Some("dial.key".into()));
-        let says = "ignoring unknown setting nmae; did you mean name?";
-        assert_eq!(warnings, [says]);
+        let expected = "ignoring unknown setting nmae; did you mean name?";
+        assert_eq!(warnings, [expected]);
         assert!(read_text("").is_ok());
     }
 

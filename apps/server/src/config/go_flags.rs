@@ -8,7 +8,7 @@ use clap::Command;
 /// Rewrites the arguments of `serve` for clap.
 pub fn for_clap(serve: &Command, args: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
     let mut args = args.into_iter().map(with_two_dashes).peekable();
-    let mut kept = Vec::new();
+    let mut rewritten = Vec::new();
     while let Some(arg) = args.next() {
         let text = arg.to_string_lossy();
         let (flag, value) = match text.split_once('=') {
@@ -22,9 +22,9 @@ pub fn for_clap(serve: &Command, args: impl IntoIterator<Item = OsString>) -> Ve
         if has_value && value.is_none() && args.next_if(|next| next.is_empty()).is_some() {
             continue;
         }
-        kept.push(arg);
+        rewritten.push(arg);
     }
-    kept
+    rewritten
 }
 
 fn with_two_dashes(arg: OsString) -> OsString {
@@ -73,8 +73,8 @@ mod tests {
             // An unknown flag is kept so that clap can suggest the intended flag.
             (&["-nmae="], &["--nmae="]),
         ];
-        for (written, read) in cases {
-            assert_eq!(rewritten(written), *read, "{written:?}");
+        for (input, expected) in cases {
+            assert_eq!(rewritten(input), *expected, "{input:?}");
         }
     }
 }

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use clap::Args;
 use littleraft::membership::ReplicaId;
 
-use super::addresses::{is_same_endpoint, usual};
+use super::addresses::{is_same_endpoint, normalize};
 use super::recorded::Recorded;
-use super::{ConfigError, authority, listed, single};
+use super::{ConfigError, authority, single_url, split_list};
 
 /// The default value of `--initial-cluster-token`.
 pub(crate) const DEFAULT_TOKEN: &str = "etcd-cluster";
@@ -62,7 +62,7 @@ impl MemberArgs {
     ///
     /// Returns an error if the flags are inconsistent.
     pub fn initial_members(&self) -> Result<(InitialMember, Vec<InitialMember>), ConfigError> {
-        let own_url = single(
+        let own_url = single_url(
             "--initial-advertise-peer-urls",
             &self.initial_advertise_peer_urls,
         )?;
@@ -82,7 +82,7 @@ impl MemberArgs {
         recorded: &Recorded,
     ) -> Result<(InitialMember, Vec<InitialMember>), ConfigError> {
         let flag = "--initial-advertise-peer-urls";
-        let peer_url = single(flag, &self.initial_advertise_peer_urls)?;
+        let peer_url = single_url(flag, &self.initial_advertise_peer_urls)?;
         let id = recorded.id;
         let address = recorded.address.as_deref();
         let address = address.unwrap_or(authority(flag, peer_url)?);
@@ -93,7 +93,10 @@ impl MemberArgs {
             peer_address: address.into(),
             is_witness: false,
         };
-        let named = self.initial_cluster.iter().flat_map(|list| listed(list));
+        let named = self
+            .initial_cluster
+            .iter()
+            .flat_map(|list| split_list(list));
         let named = named.filter_map(|entry| initial_member_in(entry).ok());
         let others = named.filter(|other| other.id != id && other.name != own.name);
         let all = [own.clone()].into_iter().chain(others).collect();
@@ -107,19 +110,19 @@ impl MemberArgs {
 }
 
 fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<InitialMember>, ConfigError> {
-    let alone = format!("{}={own_url}", args.name);
-    let text = args.initial_cluster.as_ref().unwrap_or(&alone);
+    let default = format!("{}={own_url}", args.name);
+    let text = args.initial_cluster.as_ref().unwrap_or(&default);
     let own_address = authority("--initial-advertise-peer-urls", own_url)?;
     let mut by_id = BTreeMap::new();
-    for entry in listed(text) {
+    for entry in split_list(text) {
         let member = initial_member_in(entry)?;
         // An identical entry may be repeated, so that a template can append the member's own entry.
         if by_id.get(&member.id) == Some(&member) {
             continue;
         }
-        let is_called_so = |other: &InitialMember| other.name == member.name;
-        if !member.name.is_empty() && by_id.values().any(is_called_so) {
-            return Err(ConfigError::Twice { what: member.name });
+        let has_same_name = |other: &InitialMember| other.name == member.name;
+        if !member.name.is_empty() && by_id.values().any(has_same_name) {
+            return Err(ConfigError::Duplicate { what: member.name });
         }
         // The ID is derived from `--initial-cluster`, which is the same on all members.
         if member.name == args.name && !is_same_endpoint(&member.peer_address, own_address) {
@@ -129,9 +132,9 @@ fn all(args: &MemberArgs, own_url: &str) -> Result<Vec<InitialMember>, ConfigErr
                 advertised: own_url.into(),
             });
         }
-        if let Some(twice) = by_id.insert(member.id, member) {
-            return Err(ConfigError::Twice {
-                what: twice.peer_url,
+        if let Some(duplicate) = by_id.insert(member.id, member) {
+            return Err(ConfigError::Duplicate {
+                what: duplicate.peer_url,
             });
         }
     }
@@ -176,7 +179,7 @@ pub(crate) fn names(initial_members: &[InitialMember]) -> String {
 pub(crate) fn replica_id(peer_url: &str) -> ReplicaId {
     let url = peer_url.trim().trim_end_matches('/');
     let address = url.split_once("://").map_or(url, |(_, address)| address);
-    ReplicaId(hash(&format!("http://{}", usual(address))).max(1))
+    ReplicaId(hash(&format!("http://{}", normalize(address))).max(1))
 }
 
 /// Returns the ID to try if `taken` belongs to a member that has moved to another address.

@@ -24,8 +24,8 @@ impl Config {
 }
 
 pub(super) fn progress_interval(args: &ServeArgs) -> Duration {
-    let older = args.experimental_watch_progress_notify_interval;
-    match older.unwrap_or(args.watch_progress_notify_interval) {
+    let alias = args.experimental_watch_progress_notify_interval;
+    match alias.unwrap_or(args.watch_progress_notify_interval) {
         Duration::ZERO => PROGRESS_INTERVAL,
         interval => interval.max(PROGRESS_INTERVAL_MIN),
     }

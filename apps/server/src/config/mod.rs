@@ -54,8 +54,8 @@ pub use peer_certificates::PeerCertificateArgs;
 pub use retention::{CompactionMode, Retention};
 pub use traces::{TraceArgs, TraceConfig};
 pub use urls::Address;
-pub(crate) use urls::{authority, listed, parse, single};
-use urls::{resolve, several, socket};
+pub(crate) use urls::{authority, parse, single_url, split_list};
+use urls::{resolve, socket, url_list};
 
 /// Start a cluster member.
 #[derive(Args, Clone, Debug)]
@@ -305,7 +305,7 @@ pub struct Config {
     /// Access restrictions for the client ports.
     pub access: Access,
     /// Whether the common name in a client certificate is used as the user name.
-    pub certificates_name_users: bool,
+    pub has_cert_auth: bool,
     /// Whether request latencies are recorded.
     pub has_extensive_metrics: bool,
     /// The tracing configuration, if tracing is enabled.
@@ -364,24 +364,24 @@ impl Config {
         if !is_initialized && !joins {
             name_witnesses(args, &mut initial_members)?;
         }
-        let listens = several("--listen-peer-urls", &args.listen_peer_urls)?;
+        let listen_urls = url_list("--listen-peer-urls", &args.listen_peer_urls)?;
         let cipher_suites = args.ciphers.suites()?;
-        let peer_tls = peer_tls(listens[0], args, &cipher_suites)?;
+        let peer_tls = peer_tls(listen_urls[0], args, &cipher_suites)?;
         check_schemes(
-            &listens,
+            &listen_urls,
             if is_initialized {
                 &[]
             } else {
                 &initial_members
             },
         )?;
-        let client_ports = client_ports::of(args, &data_dir, &cipher_suites)?;
-        let of_peers = peer_tls.as_ref().map(|_| &args.peer_certificates);
+        let client_ports = client_ports::from_args(args, &data_dir, &cipher_suites)?;
+        let peer_certificates = peer_tls.as_ref().map(|_| &args.peer_certificates);
         let advertised = args
             .advertise_client_urls
             .as_ref()
             .unwrap_or(&args.listen_client_urls);
-        let advertised = several("--advertise-client-urls", advertised)?
+        let advertised = url_list("--advertise-client-urls", advertised)?
             .into_iter()
             .map(|url| match socket(url) {
                 Some(_) => Ok(url.into()),
@@ -418,14 +418,14 @@ impl Config {
                 (args.archive.open()).map_err(|error| ConfigError::Archive(error.to_string()))?
             },
             token: args.member.initial_cluster_token.clone(),
-            certificates_in_use: certificates_in_use::of(&client_ports, of_peers),
+            certificates_in_use: certificates_in_use::sources(&client_ports, peer_certificates),
             client_ports,
             access: args.access.access(),
-            certificates_name_users: args.client_certificates.client_cert_auth,
+            has_cert_auth: args.client_certificates.client_cert_auth,
             has_extensive_metrics: args.metrics == MetricsDetail::Extensive,
             traces: args.traces.config(),
             client_urls: advertised,
-            peer_addresses: peer_addresses(&listens)?,
+            peer_addresses: peer_addresses(&listen_urls)?,
             is_peer_port_unauthenticated: peer_tls.is_none()
                 || args.peer_certificates.peer_cert_file.is_none(),
             peer_tls,
@@ -457,30 +457,30 @@ impl Config {
 
 /// Returns the peer TLS configuration if the peer URL uses TLS.
 fn peer_tls(
-    listens: &str,
+    listen_url: &str,
     args: &ServeArgs,
     cipher_suites: &[u16],
 ) -> Result<Option<Tls>, ConfigError> {
     let flag = "--listen-peer-urls";
     args.peer_certificates.check()?;
     let tls = args.peer_certificates.tls(cipher_suites);
-    match (parse(flag, listens)?.is_tls, tls) {
+    match (parse(flag, listen_url)?.is_tls, tls) {
         (true, None) => Err(ConfigError::NoCertificate {
             flag,
-            url: listens.into(),
+            url: listen_url.into(),
             wanted: "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --peer-auto-tls",
         }),
         (false, Some(_)) => {
-            tracing::warn!("{flag}: {listens} does not use TLS; use https:// to enable it");
+            tracing::warn!("{flag}: {listen_url} does not use TLS; use https:// to enable it");
             Ok(None)
         }
         (_, tls) => Ok(tls),
     }
 }
 
-fn peer_addresses(listens: &[&str]) -> Result<Vec<SocketAddr>, ConfigError> {
+fn peer_addresses(listen_urls: &[&str]) -> Result<Vec<SocketAddr>, ConfigError> {
     let flag = "--listen-peer-urls";
-    let resolved = listens
+    let resolved = listen_urls
         .iter()
         .map(|url| resolve(flag, authority(flag, url)?));
     // Several URLs may resolve to the same address, which can be bound only once.
@@ -495,14 +495,14 @@ fn peer_addresses(listens: &[&str]) -> Result<Vec<SocketAddr>, ConfigError> {
 }
 
 /// Checks that either all peer URLs use TLS or none do.
-fn check_schemes(listens: &[&str], members: &[InitialMember]) -> Result<(), ConfigError> {
+fn check_schemes(listen_urls: &[&str], members: &[InitialMember]) -> Result<(), ConfigError> {
     let is_tls = |url: &str| url.trim().to_ascii_lowercase().starts_with("https://");
     let members = members.iter().map(|member| &member.peer_url[..]);
-    let mut all = listens.iter().copied().chain(members);
-    match all.find(|url| is_tls(url) != is_tls(listens[0])) {
+    let mut all = listen_urls.iter().copied().chain(members);
+    match all.find(|url| is_tls(url) != is_tls(listen_urls[0])) {
         None => Ok(()),
         Some(other) => Err(ConfigError::SchemeMismatch {
-            listens: listens[0].into(),
+            listens: listen_urls[0].into(),
             other: other.into(),
         }),
     }
@@ -532,7 +532,11 @@ fn name_witnesses(
     args: &ServeArgs,
     initial_members: &mut [InitialMember],
 ) -> Result<(), ConfigError> {
-    for name in args.initial_witnesses.iter().flat_map(|list| listed(list)) {
+    for name in args
+        .initial_witnesses
+        .iter()
+        .flat_map(|list| split_list(list))
+    {
         match initial_members
             .iter_mut()
             .find(|member| member.name == name)

@@ -61,8 +61,8 @@ impl PeerCertificateArgs {
     /// Returns an error if a peer CA is configured but would have no effect because peers are not
     /// authenticated.
     pub(super) fn check(&self) -> Result<(), ConfigError> {
-        let is_for_everybody = self.peer_auto_tls && self.peer_cert_file.is_none();
-        if is_for_everybody && self.peer_trusted_ca_file.is_some() {
+        let is_unauthenticated = self.peer_auto_tls && self.peer_cert_file.is_none();
+        if is_unauthenticated && self.peer_trusted_ca_file.is_some() {
             Err(ConfigError::UnusedAuthority)
         } else {
             Ok(())

@@ -38,8 +38,8 @@ fn out_of_range_limit_is_clamped_or_defaulted() {
     let none = with(&["--max-request-bytes=0", "--auth-token-ttl=0"]);
     assert_eq!(none.max_request_bytes, 1_572_864);
     assert_eq!(none.auth_token_ttl, Duration::from_secs(300));
-    let most = with(&["--max-request-bytes=4294967296"]);
-    assert_eq!(most.max_request_bytes, 16 << 20);
+    let largest = with(&["--max-request-bytes=4294967296"]);
+    assert_eq!(largest.max_request_bytes, 16 << 20);
 }
 
 #[test]
@@ -63,12 +63,12 @@ fn checkpoint_gate_accepts_go_booleans_and_reports_other_values() {
 fn client_url_can_be_a_unix_socket() {
     let urls = "--listen-client-urls=unix:///run/db.sock,http://localhost:1,unix://db:2379";
     let config = config(&[urls]).expect("flags should be valid");
-    let listens = config
+    let addresses = config
         .client_ports
         .iter()
         .map(|port| port.address.to_string());
     let expected = ["unix:///run/db.sock", "127.0.0.1:1", "unix://db:2379"];
-    assert_eq!(listens.collect::<Vec<_>>(), expected);
+    assert_eq!(addresses.collect::<Vec<_>>(), expected);
     assert_eq!(config.client_urls[0], "unix:///run/db.sock");
 }
 
@@ -80,16 +80,16 @@ fn member_id_is_independent_of_tls() {
 
 #[test]
 fn equivalent_addresses_yield_the_same_id() {
-    for (usual, other) in [
+    for (canonical, other) in [
         ("http://[::1]:1", "http://[0:0:0:0:0:0:0:01]:1"),
         ("http://[fe80::a]:1", "http://[FE80::A]:01/"),
         ("http://db.example:1", "HTTPS://DB.Example.:01"),
     ] {
-        assert_eq!(replica_id(usual), replica_id(other), "{other}");
+        assert_eq!(replica_id(canonical), replica_id(other), "{other}");
     }
-    let twice =
+    let duplicate =
         config(&["--initial-cluster=default=http://localhost:2380,b=http://h:1,c=http://H:01"]);
-    assert!(matches!(twice, Err(ConfigError::Twice { .. })));
+    assert!(matches!(duplicate, Err(ConfigError::Duplicate { .. })));
 }
 
 #[test]

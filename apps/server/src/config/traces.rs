@@ -58,14 +58,14 @@ pub struct TraceConfig {
     pub instance: Option<String>,
     /// The fraction of requests to sample, from 0 to 1. Applies to requests that carry no sampling
     /// decision.
-    pub share: f64,
+    pub sampling_ratio: f64,
 }
 
 impl TraceArgs {
     /// Returns the configuration, or `None` if tracing is disabled.
     pub(super) fn config(&self) -> Option<TraceConfig> {
         let args = self.clone();
-        let is_on = args.experimental_enable_distributed_tracing;
+        let is_enabled = args.experimental_enable_distributed_tracing;
         let collector = args.experimental_distributed_tracing_address;
         let service = args.experimental_distributed_tracing_service_name;
         let instance = args.experimental_distributed_tracing_instance_id;
@@ -75,10 +75,10 @@ impl TraceArgs {
             collector: collector.unwrap_or(args.distributed_tracing_address),
             service: service.unwrap_or(args.distributed_tracing_service_name),
             instance: instance.or(args.distributed_tracing_instance_id),
-            share: f64::from(rate) / f64::from(MILLION),
+            sampling_ratio: f64::from(rate) / f64::from(MILLION),
         };
-        let is_on = is_on.unwrap_or(args.enable_distributed_tracing);
-        is_on.then_some(config)
+        let is_enabled = is_enabled.unwrap_or(args.enable_distributed_tracing);
+        is_enabled.then_some(config)
     }
 }
 
@@ -103,7 +103,7 @@ mod tests {
                 config.collector.to_string(),
                 config.service,
                 config.instance,
-                config.share,
+                config.sampling_ratio,
             )
         }))
     }

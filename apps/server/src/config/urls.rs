@@ -7,14 +7,14 @@ use std::path::PathBuf;
 use super::ConfigError;
 
 /// Splits a comma-separated flag value, ignoring empty items.
-pub(crate) fn listed(flag: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn split_list(flag: &str) -> impl Iterator<Item = &str> {
     let all = flag.split(',').map(str::trim);
     all.filter(|part| !part.is_empty())
 }
 
 /// Returns the only URL in a flag.
-pub(crate) fn single<'a>(flag: &'static str, urls: &'a str) -> Result<&'a str, ConfigError> {
-    let [url] = several(flag, urls)?[..] else {
+pub(crate) fn single_url<'a>(flag: &'static str, urls: &'a str) -> Result<&'a str, ConfigError> {
+    let [url] = url_list(flag, urls)?[..] else {
         let urls = urls.into();
         return Err(ConfigError::SeveralUrls { flag, urls });
     };
@@ -23,8 +23,8 @@ pub(crate) fn single<'a>(flag: &'static str, urls: &'a str) -> Result<&'a str, C
 }
 
 /// Returns the URLs in a flag value, or an error if the value contains no URL.
-pub(super) fn several<'a>(flag: &'static str, text: &'a str) -> Result<Vec<&'a str>, ConfigError> {
-    let urls: Vec<&str> = listed(text).collect();
+pub(super) fn url_list<'a>(flag: &'static str, text: &'a str) -> Result<Vec<&'a str>, ConfigError> {
+    let urls: Vec<&str> = split_list(text).collect();
     if urls.is_empty() {
         Err(ConfigError::BadUrl {
             flag,
@@ -70,8 +70,8 @@ pub(crate) struct Url<'a> {
 
 impl Url<'_> {
     pub(crate) fn host(&self) -> &str {
-        let split_host_port = self.authority.rsplit_once(':');
-        split_host_port.map_or(self.authority, |(host, _)| host)
+        let parts = self.authority.rsplit_once(':');
+        parts.map_or(self.authority, |(host, _)| host)
     }
 }
 
@@ -112,8 +112,8 @@ fn is_host(host: &str) -> bool {
     if labels.clone().next_back().is_some_and(is_number) {
         return host.parse::<Ipv4Addr>().is_ok();
     }
-    let is_in_names = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-    labels.all(|label| !label.is_empty() && label.len() < 64 && label.bytes().all(is_in_names))
+    let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    labels.all(|label| !label.is_empty() && label.len() < 64 && label.bytes().all(is_name_byte))
 }
 
 /// Resolves a `host:port` to a socket address.

@@ -21,16 +21,16 @@ const CONNECTIONS_MAX: usize = 8192;
 /// The maximum number of in-flight requests across all anonymous connections.
 const CALLS_MAX: usize = 1024;
 /// The grace period for authenticating, after which a connection may be evicted.
-const LOGIN_TIME: Duration = Duration::from_secs(1);
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// If an IP address has more anonymous connections than this limit, its connections get no grace
 /// period. This prevents a single client from filling the listen backlog.
-const FEW: usize = 64;
+const FLOOD_THRESHOLD: usize = 64;
 /// The interval between searches for an evictable connection.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(50);
 
 /// All anonymous connections of a server.
 pub(super) struct AnonymousConnections {
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     state: Mutex<State>,
 }
 
@@ -50,27 +50,27 @@ struct Entry {
     since: Instant,
     calls: usize,
     closed: CancellationToken,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl AnonymousConnections {
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
-            places: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
             state: Mutex::default(),
         })
     }
 
     /// Registers a new connection, waiting for a free slot if necessary.
     pub async fn add(self: &Arc<Self>, address: Option<IpAddr>) -> Arc<AuthState> {
-        let place = self.acquire_permit(&self.places).await;
+        let permit = self.acquire_permit(&self.permits).await;
         let closed = CancellationToken::new();
         let entry = Entry {
             address,
             since: Instant::now(),
             calls: 0,
             closed: closed.clone(),
-            _place: place,
+            _permit: permit,
         };
         let mut state = self.state.lock();
         state.last_number += 1;
@@ -78,22 +78,23 @@ impl AnonymousConnections {
         state.connections.insert(number, entry);
         state.addresses.entry(address).or_default().insert(number);
         Arc::new(AuthState {
-            all: Arc::clone(self),
+            registry: Arc::clone(self),
             number,
             is_anonymous: AtomicBool::new(true),
             closed,
         })
     }
 
-    /// Acquires a permit from `places` for a new connection, evicting an anonymous connection if
+    /// Acquires a permit from `permits` for a new connection, evicting an anonymous connection if
     /// none is available.
-    pub async fn acquire_permit(&self, places: &Arc<Semaphore>) -> OwnedSemaphorePermit {
+    pub async fn acquire_permit(&self, permits: &Arc<Semaphore>) -> OwnedSemaphorePermit {
         loop {
-            if places.available_permits() == 0 {
+            if permits.available_permits() == 0 {
                 self.state.lock().close_oldest();
             }
-            if let Ok(place) = timeout(SEARCH_INTERVAL, Arc::clone(places).acquire_owned()).await {
-                return place.expect("semaphore should never be closed");
+            if let Ok(permit) = timeout(SEARCH_INTERVAL, Arc::clone(permits).acquire_owned()).await
+            {
+                return permit.expect("semaphore should never be closed");
             }
         }
     }
@@ -106,7 +107,8 @@ impl State {
         let oldest =
             addresses.filter_map(|numbers| Some((numbers.len(), Reverse(*numbers.first()?))));
         if let Some((count, Reverse(number))) = oldest.max()
-            && (count > FEW || self.connections[&number].since.elapsed() >= LOGIN_TIME)
+            && (count > FLOOD_THRESHOLD
+                || self.connections[&number].since.elapsed() >= GRACE_PERIOD)
         {
             self.close(number);
         }
@@ -141,7 +143,7 @@ impl State {
 
 /// The authentication state of one connection.
 pub(crate) struct AuthState {
-    all: Arc<AnonymousConnections>,
+    registry: Arc<AnonymousConnections>,
     number: u64,
     is_anonymous: AtomicBool,
     closed: CancellationToken,
@@ -149,10 +151,10 @@ pub(crate) struct AuthState {
 
 impl AuthState {
     /// Marks the connection as authenticated, which lifts the limits for anonymous connections.
-    pub fn succeed(&self) {
+    pub fn mark_authenticated(&self) {
         if self.is_anonymous() {
             self.is_anonymous.store(false, Ordering::Relaxed);
-            self.all.state.lock().remove(self.number);
+            self.registry.state.lock().remove(self.number);
         }
     }
 
@@ -163,7 +165,7 @@ impl AuthState {
         if !self.is_anonymous() {
             return None;
         }
-        let mut state = self.all.state.lock();
+        let mut state = self.registry.state.lock();
         state.connections.get_mut(&self.number)?.calls += 1;
         state.calls += 1;
         if state.calls > CALLS_MAX {
@@ -190,7 +192,7 @@ impl AuthState {
 
 impl Drop for AuthState {
     fn drop(&mut self) {
-        self.all.state.lock().remove(self.number);
+        self.registry.state.lock().remove(self.number);
     }
 }
 
@@ -199,7 +201,7 @@ pub(super) struct Call(Arc<AuthState>);
 
 impl Drop for Call {
     fn drop(&mut self) {
-        let mut state = self.0.all.state.lock();
+        let mut state = self.0.registry.state.lock();
         if let Some(entry) = state.connections.get_mut(&self.0.number) {
             entry.calls -= 1;
             state.calls -= 1;
@@ -217,15 +219,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn oldest_connection_is_evicted_after_grace_period() {
-        let all = AnonymousConnections::new();
+        let registry = AnonymousConnections::new();
         let started_at = Instant::now();
-        let user = all.add(None).await;
-        user.succeed();
+        let user = registry.add(None).await;
+        user.mark_authenticated();
         let mut anonymous = Vec::new();
         for number in 0..=CONNECTIONS_MAX {
-            anonymous.push(all.add(address(number)).await);
+            anonymous.push(registry.add(address(number)).await);
         }
-        assert!(started_at.elapsed() >= LOGIN_TIME);
+        assert!(started_at.elapsed() >= GRACE_PERIOD);
         assert!(anonymous[0].closed.is_cancelled());
         assert!(!anonymous[1].closed.is_cancelled());
         assert!(!user.closed.is_cancelled());
@@ -233,12 +235,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn flooding_address_evicts_its_own_connections() {
-        let all = AnonymousConnections::new();
+        let registry = AnonymousConnections::new();
         let started_at = Instant::now();
-        let other = all.add(address(1)).await;
+        let other = registry.add(address(1)).await;
         let mut flood = Vec::new();
         for _ in 0..2 * CONNECTIONS_MAX {
-            flood.push(all.add(address(2)).await);
+            flood.push(registry.add(address(2)).await);
         }
         assert_eq!(started_at.elapsed(), Duration::ZERO);
         assert!(!other.closed.is_cancelled());
@@ -246,22 +248,22 @@ mod tests {
 
     #[tokio::test]
     async fn request_limit_closes_the_busiest_connection() {
-        let all = AnonymousConnections::new();
+        let registry = AnonymousConnections::new();
         let [user, modest, busy] = [
-            all.add(None).await,
-            all.add(None).await,
-            all.add(None).await,
+            registry.add(None).await,
+            registry.add(None).await,
+            registry.add(None).await,
         ];
-        let _before_the_login = user.count_call();
-        user.succeed();
-        let calls = |login: &Arc<AuthState>| -> Vec<_> {
-            (0..CALLS_MAX).map(|_| login.count_call()).collect()
+        let _before_authentication = user.count_call();
+        user.mark_authenticated();
+        let calls = |auth_state: &Arc<AuthState>| -> Vec<_> {
+            (0..CALLS_MAX).map(|_| auth_state.count_call()).collect()
         };
         drop(calls(&modest));
-        let _under_way = [calls(&user), calls(&busy)];
+        let _in_flight = [calls(&user), calls(&busy)];
         assert!(!busy.closed.is_cancelled());
         let _too_many = modest.count_call();
-        let closed = [user, modest, busy].map(|login| login.closed.is_cancelled());
+        let closed = [user, modest, busy].map(|auth_state| auth_state.closed.is_cancelled());
         assert_eq!(closed, [false, false, true]);
     }
 }

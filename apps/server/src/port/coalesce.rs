@@ -139,40 +139,40 @@ mod tests {
     use super::*;
 
     fn connect() -> (Coalescing<DuplexStream>, DuplexStream) {
-        let (ours, theirs) = tokio::io::duplex(1000);
-        (Coalescing::new(ours, || true), theirs)
+        let (server, peer) = tokio::io::duplex(1000);
+        (Coalescing::new(server, || true), peer)
     }
 
     #[tokio::test]
     async fn burst_is_written_at_once_and_its_buffer_is_freed() {
-        let (mut ours, mut theirs) = connect();
-        let mut flusher = Box::pin(ours.run());
+        let (mut server, mut peer) = connect();
+        let mut flusher = Box::pin(server.run());
         for response in ["first ", "second"] {
-            assert!(theirs.read_u8().now_or_never().is_none());
-            ours.write_all(response.as_bytes()).await.unwrap();
-            ours.flush().await.unwrap();
+            assert!(peer.read_u8().now_or_never().is_none());
+            server.write_all(response.as_bytes()).await.unwrap();
+            server.flush().await.unwrap();
             assert!(flusher.as_mut().now_or_never().is_none());
         }
         let mut received = Vec::new();
-        theirs.read_buf(&mut received).now_or_never();
+        peer.read_buf(&mut received).now_or_never();
         assert_eq!(received, b"first second");
-        assert!(!ours.state.lock().buffer.try_reclaim(1));
+        assert!(!server.state.lock().buffer.try_reclaim(1));
     }
 
     #[tokio::test]
     async fn slow_client_receives_all_data_in_order() {
-        let (mut ours, mut theirs) = connect();
+        let (mut server, mut peer) = connect();
         let sizes = [10, BUFFER_BYTES_MAX, 10, 3 * BUFFER_BYTES_MAX, 10];
         let sent = Vec::from_iter((0..).zip(sizes).map(|(byte, size)| vec![byte; size]));
         let send = async {
             for response in &sent {
-                ours.write_all(response).await?;
-                assert!(ours.state.lock().buffer.len() <= BUFFER_BYTES_MAX);
+                server.write_all(response).await?;
+                assert!(server.state.lock().buffer.len() <= BUFFER_BYTES_MAX);
             }
-            ours.shutdown().await
+            server.shutdown().await
         };
         let mut received = Vec::new();
-        tokio::try_join!(send, theirs.read_to_end(&mut received)).unwrap();
+        tokio::try_join!(send, peer.read_to_end(&mut received)).unwrap();
         assert!(received == sent.concat());
     }
 }

@@ -31,11 +31,11 @@ pub(super) const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// limits bursts of frames. Bursts are costly because a ten-byte frame takes hundreds of bytes once
 /// decoded, and the HTTP/2 library never releases the memory that it allocated for the largest
 /// burst.
-const PORTION_BYTES: usize = 8 << 10;
-const PORTION_PAUSE: Duration = Duration::from_millis(5);
+const THROTTLE_BYTES: usize = 8 << 10;
+const THROTTLE_DELAY: Duration = Duration::from_millis(5);
 /// The backoff after a failed `accept`. The likely cause of the failure is resource exhaustion. The
 /// socket stays readable in that case, so retrying immediately would result in a busy loop.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A client's byte stream, in plaintext or TLS.
 pub(super) type Bytes = Either<Stream, Box<TlsStream<Stream>>>;
@@ -48,20 +48,20 @@ pub(crate) type Clients = ReceiverStream<Client>;
 pub(crate) struct ClientLimits {
     connections: Arc<Semaphore>,
     anonymous: Arc<AnonymousConnections>,
-    unfinished: RequestBudget,
-    unread: MemoryBudget,
+    request_budget: RequestBudget,
+    response_budget: MemoryBudget,
 }
 
 /// Raises the open file limit to the maximum and allots half of it to client connections. The other
 /// half is reserved for the replica, whose log must always be able to open files. Authenticated
 /// clients may send messages of up to `max_message_bytes` bytes.
-pub(crate) fn places(max_message_bytes: usize) -> ClientLimits {
-    let places = usize::try_from(raise_file_limit() / 2).unwrap_or(usize::MAX);
+pub(crate) fn client_limits(max_message_bytes: usize) -> ClientLimits {
+    let max_connections = usize::try_from(raise_file_limit() / 2).unwrap_or(usize::MAX);
     ClientLimits {
-        connections: Arc::new(Semaphore::new(places.min(Semaphore::MAX_PERMITS))),
+        connections: Arc::new(Semaphore::new(max_connections.min(Semaphore::MAX_PERMITS))),
         anonymous: AnonymousConnections::new(),
-        unfinished: RequestBudget::new(max_message_bytes),
-        unread: MemoryBudget::new(),
+        request_budget: RequestBudget::new(max_message_bytes),
+        response_budget: MemoryBudget::new(),
     }
 }
 
@@ -71,24 +71,24 @@ pub(crate) fn places(max_message_bytes: usize) -> ClientLimits {
 pub(crate) fn accept(
     port: impl Into<Listener>,
     handshakes: Option<Handshakes>,
-    places: ClientLimits,
+    limits: ClientLimits,
 ) -> Clients {
     let port = port.into();
     let handshakes = handshakes.map(Arc::new);
-    let (clients, served) = channel(1);
+    let (clients, receiver) = channel(1);
     tokio::spawn(async move {
         tokio::select! {
             () = clients.closed() => {}
-            _ = accept_all(port, handshakes, places, &clients) => {}
+            _ = accept_all(port, handshakes, limits, &clients) => {}
         }
     });
-    ReceiverStream::new(served)
+    ReceiverStream::new(receiver)
 }
 
 async fn accept_all(
     mut port: Listener,
     handshakes: Option<Arc<Handshakes>>,
-    places: ClientLimits,
+    limits: ClientLimits,
     clients: &Sender<Client>,
 ) -> Option<()> {
     let mut has_warned = false;
@@ -97,11 +97,11 @@ async fn accept_all(
             Ok(stream) => stream,
             Err(error) => {
                 tracing::debug!(%error, "failed to accept a client");
-                sleep(ACCEPT_PAUSE).await;
+                sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };
-        if places.connections.available_permits() == 0 && !has_warned {
+        if limits.connections.available_permits() == 0 && !has_warned {
             has_warned = true;
             tracing::warn!(
                 "client connections have reached half of the open file limit, so new clients must \
@@ -109,11 +109,11 @@ async fn accept_all(
                  connections"
             );
         }
-        let place = places.anonymous.acquire_permit(&places.connections).await;
-        let connection = places.connection(&stream).await;
-        let login = Arc::clone(&connection.login);
+        let permit = limits.anonymous.acquire_permit(&limits.connections).await;
+        let connection = limits.connection(&stream).await;
+        let auth_state = Arc::clone(&connection.auth_state);
         let deadline = Instant::now() + FIRST_REQUEST_TIMEOUT;
-        let client = move |stream| Client::new(stream, place, connection, deadline);
+        let client = move |stream| Client::new(stream, permit, connection, deadline);
         let Some(handshakes) = handshakes.clone() else {
             clients.send(client(Either::Left(stream))).await.ok()?;
             continue;
@@ -122,7 +122,7 @@ async fn accept_all(
         tokio::spawn(async move {
             let accepted = tokio::select! {
                 accepted = timeout_at(deadline, handshakes.accept(stream)) => accepted,
-                () = login.closed() => return,
+                () = auth_state.closed() => return,
             };
             if let Ok(Some(stream)) = accepted {
                 // Sending fails only if the server has stopped in the meantime.
@@ -139,15 +139,15 @@ impl ClientLimits {
             Either::Left(stream) => stream.peer_addr().ok().map(|peer| peer.ip().to_canonical()),
             Either::Right(_) => None,
         };
-        let login = self.anonymous.add(address).await;
+        let auth_state = self.anonymous.add(address).await;
         Connection {
             origin: Origin {
                 address,
-                connection: login.number(),
+                connection: auth_state.number(),
             },
-            login,
-            unfinished: self.unfinished.next(),
-            unread: self.unread.next(),
+            auth_state,
+            request_budget: self.request_budget.next(),
+            response_budget: self.response_budget.next(),
             common_name: None,
             is_tls: false,
         }
@@ -160,11 +160,11 @@ pub(crate) struct Connection {
     /// The client's identity for fair queuing.
     pub origin: Origin,
     /// The authentication state.
-    pub login: Arc<AuthState>,
+    pub auth_state: Arc<AuthState>,
     /// The memory budget for incoming messages.
-    pub unfinished: RequestBudget,
+    pub request_budget: RequestBudget,
     /// The memory budget for unread responses.
-    pub unread: MemoryBudget,
+    pub response_budget: MemoryBudget,
     /// The common name in the client certificate, which may identify a user.
     pub common_name: Option<Arc<str>>,
     /// Whether the connection uses TLS.
@@ -183,11 +183,11 @@ impl Connection {
 /// A client's connection.
 pub(crate) struct Client {
     stream: Bytes,
-    names: AuthorityFilter,
+    authority_filter: AuthorityFilter,
     /// The bytes read since the last pause, counted only while the client is anonymous.
-    portion_bytes: usize,
+    bytes_since_pause: usize,
     pause: Option<Pin<Box<Sleep>>>,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
     /// The deadline for completing the first request.
     pub(super) deadline: Instant,
     pub connection: Connection,
@@ -196,7 +196,7 @@ pub(crate) struct Client {
 impl Client {
     fn new(
         stream: Bytes,
-        place: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
         mut connection: Connection,
         deadline: Instant,
     ) -> Self {
@@ -206,10 +206,10 @@ impl Client {
         }
         Self {
             stream,
-            names: AuthorityFilter::new(),
-            portion_bytes: 0,
+            authority_filter: AuthorityFilter::new(),
+            bytes_since_pause: 0,
             pause: None,
-            _place: place,
+            _permit: permit,
             deadline,
             connection,
         }
@@ -218,10 +218,10 @@ impl Client {
     /// Waits for the first bytes and returns whether the client uses HTTP/1. gRPC requires HTTP/2,
     /// whose preface starts with `PRI`.
     pub async fn is_http1(&self) -> bool {
-        let mut begin = [0; 3];
+        let mut prefix = [0; 3];
         match &self.stream {
-            Either::Left(Either::Left(stream)) => match stream.peek(&mut begin).await {
-                Ok(count) => count > 0 && !b"PRI".starts_with(&begin[..count]),
+            Either::Left(Either::Left(stream)) => match stream.peek(&mut prefix).await {
+                Ok(count) => count > 0 && !b"PRI".starts_with(&prefix[..count]),
                 Err(_) => false,
             },
             // Peeking is not available for a Unix domain socket, so its clients are treated as
@@ -237,8 +237,8 @@ impl Client {
         let Either::Left(Either::Left(stream)) = &self.stream else {
             return false;
         };
-        let mut begin = [0; 4];
-        stream.peek(&mut begin).await.is_ok() && begin == *b"POST"
+        let mut prefix = [0; 4];
+        stream.peek(&mut prefix).await.is_ok() && prefix == *b"POST"
     }
 
     fn stream(self: Pin<&mut Self>) -> Pin<&mut Bytes> {
@@ -257,12 +257,16 @@ impl AsyncRead for Client {
             self.pause = None;
         }
         let before = buffer.filled().len();
-        let Self { stream, names, .. } = &mut *self;
-        ready!(names.poll_read(Pin::new(stream), context, buffer))?;
-        if self.connection.login.is_anonymous() {
-            self.portion_bytes += buffer.filled().len() - before;
-            if self.portion_bytes >= PORTION_BYTES {
-                (self.portion_bytes, self.pause) = (0, Some(Box::pin(sleep(PORTION_PAUSE))));
+        let Self {
+            stream,
+            authority_filter,
+            ..
+        } = &mut *self;
+        ready!(authority_filter.poll_read(Pin::new(stream), context, buffer))?;
+        if self.connection.auth_state.is_anonymous() {
+            self.bytes_since_pause += buffer.filled().len() - before;
+            if self.bytes_since_pause >= THROTTLE_BYTES {
+                (self.bytes_since_pause, self.pause) = (0, Some(Box::pin(sleep(THROTTLE_DELAY))));
             }
         }
         Poll::Ready(Ok(()))
@@ -311,7 +315,7 @@ mod tests {
     async fn stalled_handshake_is_disconnected() {
         let dir = tempfile::tempdir().expect("temp dir should be writable");
         let certificates = Certificates {
-            own: dir.path().join("cert.pem"),
+            certificate: dir.path().join("cert.pem"),
             key: dir.path().join("key.pem"),
             trusted: None,
             revoked: None,
@@ -327,7 +331,7 @@ mod tests {
         let _clients = accept(
             port,
             Some(handshakes.expect("certificate should be generated")),
-            places(100),
+            client_limits(100),
         );
         let mut silent = TcpStream::connect(address)
             .await

@@ -42,21 +42,21 @@ const HEADER_BYTES_MAX: usize = 64 << 10;
 const PING_INTERVAL: Duration = Duration::from_secs(60);
 /// The grace period between announcing the shutdown of an idle connection and closing it. A request
 /// that is already in flight is still served.
-const NOTICE_TIME: Duration = Duration::from_secs(1);
+const GOAWAY_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Serves a port's clients until `stop` is canceled, and then waits for in-flight requests.
-/// `calls_max` can lower the limit on concurrent requests per connection.
+/// `streams_max` can lower the limit on concurrent requests per connection.
 pub(crate) async fn serve(
     mut clients: Clients,
     handler: Handler,
-    calls_max: Option<u32>,
+    streams_max: Option<u32>,
     stop: CancellationToken,
 ) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             Some(client) = clients.next() => {
-                connections.spawn(serve_client(client, handler.clone(), calls_max, stop.clone()));
+                connections.spawn(serve_client(client, handler.clone(), streams_max, stop.clone()));
             }
             Some(_) = connections.join_next() => {}
             () = stop.cancelled() => break,
@@ -71,29 +71,29 @@ pub(crate) async fn serve(
 pub(crate) async fn serve_client(
     client: Client,
     handler: Handler,
-    calls_max: Option<u32>,
+    streams_max: Option<u32>,
     stop: CancellationToken,
 ) {
     // Extend the deadline, because it may have expired while the client was waiting for the server
     // to start.
-    let deadline = client.deadline.max(Instant::now() + NOTICE_TIME);
+    let deadline = client.deadline.max(Instant::now() + GOAWAY_GRACE_PERIOD);
     let connection = Arc::new(ConnectionState {
         connection: client.connection.clone(),
         handler,
         has_sent_request: AtomicBool::new(false),
         uses_grpc: AtomicBool::new(false),
     });
-    let service = service_fn(|request| Arc::clone(&connection).answer(request));
+    let service = service_fn(|request| Arc::clone(&connection).handle(request));
     let state = Arc::clone(&connection);
     let stream = Coalescing::new(client, move || state.may_buffer());
     let mut flusher = std::pin::pin!(stream.run());
-    let builder = builder(calls_max);
+    let builder = builder(streams_max);
     let mut served = Box::pin(builder.serve_connection(TokioIo::new(stream), service));
-    let login = &connection.connection.login;
+    let auth_state = &connection.connection.auth_state;
     tokio::select! {
         _ = &mut served => return,
         _ = &mut flusher => return,
-        () = login.closed() => return,
+        () = auth_state.closed() => return,
         () = connection.first_request_timeout(deadline) => {}
         () = stop.cancelled() => {}
     }
@@ -101,19 +101,19 @@ pub(crate) async fn serve_client(
     tokio::select! {
         _ = served => {}
         _ = flusher => {}
-        () = login.closed() => {}
-        () = connection.first_request_timeout(deadline + NOTICE_TIME) => {}
+        () = auth_state.closed() => {}
+        () = connection.first_request_timeout(deadline + GOAWAY_GRACE_PERIOD) => {}
     }
 }
 
-fn builder(calls_max: Option<u32>) -> Builder<TokioExecutor> {
+fn builder(streams_max: Option<u32>) -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
     builder.http1().max_buf_size(HEADER_BYTES_MAX);
     builder
         .http2()
         .timer(TokioTimer::new())
         .keep_alive_interval(PING_INTERVAL)
-        .max_concurrent_streams(CALLS_MAX.min(calls_max.unwrap_or(CALLS_MAX)))
+        .max_concurrent_streams(CALLS_MAX.min(streams_max.unwrap_or(CALLS_MAX)))
         // Allow a client to reset all of its concurrent requests at once, because their deadlines
         // may expire together. A limit is still needed, because a client could otherwise open and
         // reset streams faster than the server drops them.
@@ -132,14 +132,16 @@ struct ConnectionState {
 }
 
 impl ConnectionState {
-    fn answer(
+    fn handle(
         self: Arc<Self>,
         mut request: Request<Incoming>,
     ) -> impl Future<Output = Result<Response, Infallible>> {
         let Connection {
-            login, unfinished, ..
+            auth_state,
+            request_budget,
+            ..
         } = &self.connection;
-        let anonymous = login.count_call().map(Arc::new);
+        let anonymous = auth_state.count_call().map(Arc::new);
         let framing = if is_grpc(&request) {
             self.uses_grpc.store(true, Ordering::Relaxed);
             match request.headers_mut().entry("grpc-encoding") {
@@ -154,15 +156,15 @@ impl ConnectionState {
         };
         let (mut head, body) = request.into_parts();
         head.extensions.insert(self.connection.clone());
-        let (messages, reader) = unfinished.split(Body::new(body), framing, login);
+        let (messages, reader) = request_budget.split(Body::new(body), framing, auth_state);
         let mut reader = Box::pin(reader);
-        let mut answer = self.handler.run(Request::from_parts(head, messages));
+        let mut handling = self.handler.run(Request::from_parts(head, messages));
         // The request is not part of this future, which keeps the task small.
         async move {
             let early = tokio::select! {
                 biased;
                 () = &mut reader => None,
-                response = &mut answer => Some(response),
+                response = &mut handling => Some(response),
             };
             self.has_sent_request.store(true, Ordering::Relaxed);
             let response = match early {
@@ -172,11 +174,11 @@ impl ConnectionState {
                     tokio::spawn(reader.map(|()| drop(anonymous)));
                     response
                 }
-                None => answer.await,
+                None => handling.await,
             };
             let response = response_memory::hold(response);
             Ok(match anonymous {
-                Some(call) if self.connection.login.is_anonymous() => {
+                Some(call) if self.connection.auth_state.is_anonymous() => {
                     response.map(|body| until_sent(body, call))
                 }
                 _ => response,
@@ -187,7 +189,7 @@ impl ConnectionState {
     /// Returns whether responses may be buffered. HTTP/1 has no concurrent responses to combine,
     /// and the buffer of an anonymous client would not count against its limits.
     fn may_buffer(&self) -> bool {
-        self.uses_grpc.load(Ordering::Relaxed) && !self.connection.login.is_anonymous()
+        self.uses_grpc.load(Ordering::Relaxed) && !self.connection.auth_state.is_anonymous()
     }
 
     /// Completes at `deadline` if the client has made no request by then. Otherwise, never
@@ -232,27 +234,27 @@ mod tests {
     use tokio::time::{pause, timeout};
 
     use super::*;
-    use crate::port::connections::{FIRST_REQUEST_TIMEOUT, accept, places};
+    use crate::port::connections::{FIRST_REQUEST_TIMEOUT, accept, client_limits};
 
     /// The HTTP/2 connection preface, followed by an empty SETTINGS frame.
     const HTTP_2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
     /// Sends `bytes`, reads `response_bytes` bytes, and returns whether the server then disconnects
     /// within twice the first-request timeout.
-    async fn is_cut_off(bytes: &[u8], response_bytes: usize) -> bool {
+    async fn is_disconnected(bytes: &[u8], response_bytes: usize) -> bool {
         let port = TcpListener::bind("127.0.0.1:0")
             .await
             .expect("a port should be available");
         let address = port.local_addr().expect("listener should be bound");
-        let mut theirs = TcpStream::connect(address)
+        let mut peer = TcpStream::connect(address)
             .await
             .expect("server should be listening");
-        theirs.write_all(bytes).await.expect("write should succeed");
-        let client = accept(port, None, places(100)).next().await;
+        peer.write_all(bytes).await.expect("write should succeed");
+        let client = accept(port, None, client_limits(100)).next().await;
         let client = client.expect("client should be accepted");
         let handler = Handler::from_service(axum::Router::new());
         let served = tokio::spawn(serve_client(client, handler, None, <_>::default()));
-        let received = theirs.read_exact(&mut vec![0; response_bytes]).await;
+        let received = peer.read_exact(&mut vec![0; response_bytes]).await;
         received.expect("server should respond");
         pause();
         timeout(2 * FIRST_REQUEST_TIMEOUT, served).await.is_ok()
@@ -260,16 +262,16 @@ mod tests {
 
     #[tokio::test]
     async fn incomplete_first_request_is_disconnected() {
-        assert!(is_cut_off(b"GET /hea", 0).await);
+        assert!(is_disconnected(b"GET /hea", 0).await);
     }
 
     #[tokio::test]
     async fn idle_http2_connection_is_disconnected() {
-        assert!(is_cut_off(HTTP_2, 1).await);
+        assert!(is_disconnected(HTTP_2, 1).await);
     }
 
     #[tokio::test]
     async fn connection_may_idle_after_first_request() {
-        assert!(!is_cut_off(b"GET / HTTP/1.1\r\nHost: test\r\n\r\n", 1).await);
+        assert!(!is_disconnected(b"GET / HTTP/1.1\r\nHost: test\r\n\r\n", 1).await);
     }
 }

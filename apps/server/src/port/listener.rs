@@ -102,22 +102,25 @@ mod tests {
         let socket = dir.path().join("socket");
         let file = dir.path().join("file");
         fs::write(&file, "text").expect("temp dir should be writable");
-        let refused = async |path: &Path| match Socket::new(path).await {
+        let bind_error = async |path: &Path| match Socket::new(path).await {
             Ok(_) => panic!("{} was replaced", path.display()),
             Err(error) => error.to_string(),
         };
-        assert_eq!(refused(&file).await, "the path exists and is not a socket");
+        assert_eq!(
+            bind_error(&file).await,
+            "the path exists and is not a socket"
+        );
         assert_eq!(fs::read(&file).ok(), Some(b"text".into()));
 
-        let killed = UnixListener::bind(&socket).expect("socket path should be free");
-        let in_use = refused(&socket).await;
+        let stale = UnixListener::bind(&socket).expect("socket path should be free");
+        let in_use = bind_error(&socket).await;
         assert!(in_use.contains("already in use"), "{in_use}");
-        drop(killed);
+        drop(stale);
         assert!(socket.exists(), "socket file should outlive its listener");
-        let ours = Socket::new(&socket)
+        let replacement = Socket::new(&socket)
             .await
             .expect("stale socket should be replaced");
-        drop(ours);
+        drop(replacement);
         assert!(!socket.exists(), "socket file should be removed on drop");
     }
 }

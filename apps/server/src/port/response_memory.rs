@@ -25,7 +25,7 @@ use crate::status::too_many_requests;
 /// The limit for unread responses per connection, in KiB.
 const CONNECTION_KIB: usize = 128 << 10;
 /// The limit for unread responses across all connections, in KiB.
-const ALL_KIB: usize = 1 << 20;
+const TOTAL_KIB: usize = 1 << 20;
 /// The maximum reservation for one response, in KiB. It leaves room for other responses on the same
 /// connection.
 const LARGEST_KIB: usize = 96 << 10;
@@ -34,12 +34,12 @@ const ONE_KEY_KIB: u32 = 256;
 /// Single-key responses above this size also count against the global budget.
 pub const SMALL_BYTES_MAX: u64 = 64 << 10;
 /// How long a request waits for other connections to release memory.
-const OTHERS_TIMEOUT: Duration = Duration::from_secs(30);
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(30);
 /// If other requests are waiting for memory, a response is evicted after its client has read
 /// nothing for this long. The timeout is long enough to tolerate a heavily loaded client or server.
-const STALLED: Duration = Duration::from_secs(10);
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The interval between scans for stalled responses.
-const STALLED_INTERVAL: Duration = Duration::from_millis(200);
+const EVICTION_INTERVAL: Duration = Duration::from_millis(200);
 /// Responses are passed to the connection in chunks of this size. The connection polls for the next
 /// chunk only when the HTTP/2 flow control window allows it.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -48,7 +48,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 #[derive(Clone, Debug)]
 pub struct MemoryBudget {
     connection: Arc<Semaphore>,
-    all: Arc<Shared>,
+    shared: Arc<Shared>,
 }
 
 /// The budget shared by all connections.
@@ -56,7 +56,7 @@ pub struct MemoryBudget {
 struct Shared {
     free: Arc<Semaphore>,
     /// The responses that hold part of the budget, oldest first.
-    answers: Mutex<BTreeMap<u64, Arc<Slot>>>,
+    responses: Mutex<BTreeMap<u64, Arc<Slot>>>,
     next: AtomicU64,
 }
 
@@ -68,9 +68,9 @@ impl MemoryBudget {
     pub fn new() -> Self {
         Self {
             connection: Arc::new(Semaphore::new(CONNECTION_KIB)),
-            all: Arc::new(Shared {
-                free: Arc::new(Semaphore::new(ALL_KIB)),
-                answers: Mutex::default(),
+            shared: Arc::new(Shared {
+                free: Arc::new(Semaphore::new(TOTAL_KIB)),
+                responses: Mutex::default(),
                 next: AtomicU64::new(0),
             }),
         }
@@ -80,7 +80,7 @@ impl MemoryBudget {
     pub fn next(&self) -> Self {
         Self {
             connection: Arc::new(Semaphore::new(CONNECTION_KIB)),
-            all: Arc::clone(&self.all),
+            shared: Arc::clone(&self.shared),
         }
     }
 
@@ -114,10 +114,10 @@ impl MemoryBudget {
     pub fn try_take(&self, bytes: u64) -> Option<MemoryPermit> {
         let kib = kib(bytes) as u32;
         let connection = Arc::clone(&self.connection).try_acquire_many_owned(kib);
-        let shared = Arc::clone(&self.all.free).try_acquire_many_owned(kib);
+        let shared = Arc::clone(&self.shared.free).try_acquire_many_owned(kib);
         Some(MemoryPermit {
             connection: Some(connection.ok()?),
-            shared: Some((shared.ok()?, Arc::clone(&self.all))),
+            shared: Some((shared.ok()?, Arc::clone(&self.shared))),
             is_for_stream: false,
         })
     }
@@ -130,11 +130,11 @@ impl MemoryBudget {
     /// Returns an error if other connections do not release enough memory in time.
     pub async fn take(&self, bytes: u64) -> Result<MemoryPermit, Status> {
         let connection = take(&self.connection, kib(bytes)).await;
-        let shared = timeout(OTHERS_TIMEOUT, self.all.take(kib(bytes))).await;
+        let shared = timeout(ACQUIRE_TIMEOUT, self.shared.take(kib(bytes))).await;
         let shared = shared.map_err(|_| too_many_requests())?;
         Ok(MemoryPermit {
             connection: Some(connection),
-            shared: Some((shared, Arc::clone(&self.all))),
+            shared: Some((shared, Arc::clone(&self.shared))),
             is_for_stream: false,
         })
     }
@@ -144,26 +144,26 @@ impl Shared {
     /// Waits until enough memory is free, evicting stalled responses in the meantime.
     async fn take(&self, kib: usize) -> OwnedSemaphorePermit {
         let mut permit = std::pin::pin!(take(&self.free, kib));
-        let mut searches = interval(STALLED_INTERVAL);
+        let mut ticks = interval(EVICTION_INTERVAL);
         loop {
             tokio::select! {
                 permit = &mut permit => return permit,
-                _ = searches.tick() => self.evict_stalled(kib),
+                _ = ticks.tick() => self.evict_stalled(kib),
             }
         }
     }
 
     /// Evicts the oldest stalled responses until `kib` KiB have been freed.
     fn evict_stalled(&self, kib: usize) {
-        let answers = self.answers.lock();
+        let responses = self.responses.lock();
         let mut freed = 0;
-        for slot in answers.values() {
+        for slot in responses.values() {
             if freed >= kib {
                 return;
             }
             let mut slot = slot.lock();
-            if let Some(answer) = slot.take_if(|answer| answer.is_stalled()) {
-                freed += answer.permit.kib();
+            if let Some(response) = slot.take_if(|response| response.is_stalled()) {
+                freed += response.permit.kib();
             }
         }
     }
@@ -222,8 +222,8 @@ impl MemoryPermit {
     }
 
     /// Attaches this permit to the response, for [`hold`].
-    pub fn until_read<T>(self, answer: T) -> tonic::Response<T> {
-        let mut response = tonic::Response::new(answer);
+    pub fn attach_to<T>(self, message: T) -> tonic::Response<T> {
+        let mut response = tonic::Response::new(message);
         if self.connection.is_some() {
             response.extensions_mut().insert(Arc::new(self));
         }
@@ -243,17 +243,17 @@ impl MemoryPermit {
     /// Resizes the permit to the actual response size. The permit grows only as far as the budget
     /// allows. This method never waits, because the response is already allocated.
     fn resize(&mut self, bytes: usize) {
-        let least = if self.is_for_stream { self.kib() } else { 0 };
-        let kib = kib(bytes as u64).max(least);
+        let min_kib = if self.is_for_stream { self.kib() } else { 0 };
+        let kib = kib(bytes as u64).max(min_kib);
         let shared = self.shared.as_mut().map(|(permit, _)| permit);
         for permit in self.connection.iter_mut().chain(shared) {
-            let now = permit.num_permits();
+            let current = permit.num_permits();
             let budget = Arc::clone(permit.semaphore());
-            let more = kib.saturating_sub(now).min(budget.available_permits());
+            let more = kib.saturating_sub(current).min(budget.available_permits());
             if let Ok(more) = budget.try_acquire_many_owned(more as u32) {
                 permit.merge(more);
             }
-            drop(permit.split(now.saturating_sub(kib)));
+            drop(permit.split(current.saturating_sub(kib)));
         }
     }
 }
@@ -282,7 +282,7 @@ struct UnreadResponse {
 impl UnreadResponse {
     fn is_stalled(&self) -> bool {
         self.idle_since
-            .is_some_and(|since| since.elapsed() > STALLED)
+            .is_some_and(|since| since.elapsed() > STALL_TIMEOUT)
     }
 
     fn poll_frame(
@@ -329,7 +329,7 @@ impl EvictableBody {
         })));
         let shared = shared.map(|shared| {
             let number = shared.next.fetch_add(1, Ordering::Relaxed);
-            shared.answers.lock().insert(number, Arc::clone(&slot));
+            shared.responses.lock().insert(number, Arc::clone(&slot));
             (shared, number)
         });
         Self { slot, shared }
@@ -339,7 +339,7 @@ impl EvictableBody {
 impl Drop for EvictableBody {
     fn drop(&mut self) {
         if let Some((shared, number)) = &self.shared {
-            shared.answers.lock().remove(number);
+            shared.responses.lock().remove(number);
         }
     }
 }
@@ -353,13 +353,13 @@ impl HttpBody for EvictableBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let mut slot = self.slot.lock();
-        let Some(answer) = &mut *slot else {
+        let Some(response) = &mut *slot else {
             let error =
                 axum::Error::new("the response was dropped because the client stopped reading");
             return Poll::Ready(Some(Err(error)));
         };
-        let polled = answer.poll_frame(context);
-        answer.idle_since = polled.is_ready().then(Instant::now);
+        let polled = response.poll_frame(context);
+        response.idle_since = polled.is_ready().then(Instant::now);
         polled
     }
 }
@@ -371,7 +371,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     /// Returns an unpolled response body of `bytes` bytes.
-    fn held(permit: MemoryPermit, bytes: u64) -> Body {
+    fn body_with_permit(permit: MemoryPermit, bytes: u64) -> Body {
         let mut response = Response::new(Body::from(vec![0; bytes as usize]));
         response.extensions_mut().insert(Arc::new(permit));
         hold(response).into_body()
@@ -392,21 +392,21 @@ mod tests {
             .iter()
             .map_while(|budget| budget.try_take(MIB - 1));
         let permit: Vec<MemoryPermit> = permit.collect();
-        assert_eq!(permit.len(), ALL_KIB / 1024);
+        assert_eq!(permit.len(), TOTAL_KIB / 1024);
         assert!(first.try_take(0).is_none());
         first.take_for_keys(ONE_KEY_KIB).await;
     }
 
     #[tokio::test]
     async fn unread_chunk_does_not_retain_the_response() {
-        let answer = Bytes::from(vec![0; MIB as usize]);
+        let response = Bytes::from(vec![0; MIB as usize]);
         let permit = MemoryBudget::new()
             .try_take(MIB)
             .expect("budget should be available");
-        let mut body = EvictableBody::new(Body::from(answer.clone()), permit);
+        let mut body = EvictableBody::new(Body::from(response.clone()), permit);
         let chunk = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;
         drop(body);
-        assert!(answer.is_unique());
+        assert!(response.is_unique());
         assert!(matches!(chunk, Some(Ok(_))));
     }
 
@@ -415,10 +415,10 @@ mod tests {
         let first = MemoryBudget::new();
         let started_at = Instant::now();
         let permit = first.next().try_take(64 * MIB - 1);
-        let mut slow = held(permit.expect("budget should be available"), 32 * MIB);
+        let mut slow = body_with_permit(permit.expect("budget should be available"), 32 * MIB);
         let mut bodies = Vec::new();
         while let Some(permit) = first.next().try_take(64 * MIB - 1) {
-            bodies.push(held(permit, MIB));
+            bodies.push(body_with_permit(permit, MIB));
         }
         // The oldest response is read slowly but continuously.
         let reading = async {
@@ -429,16 +429,16 @@ mod tests {
                         .expect("body should have more data")
                         .is_ok()
                 );
-                tokio::time::sleep(STALLED / 10).await;
+                tokio::time::sleep(STALL_TIMEOUT / 10).await;
             }
         };
-        let waits = first.next();
+        let waiter = first.next();
         tokio::select! {
-            permit = waits.take(64 * MIB - 1) => drop(permit.expect("eviction should free memory")),
+            permit = waiter.take(64 * MIB - 1) => drop(permit.expect("eviction should free memory")),
             () = reading => unreachable!("the read loop never ends"),
         }
         assert!(
-            started_at.elapsed() > STALLED,
+            started_at.elapsed() > STALL_TIMEOUT,
             "evicted before the grace period ended"
         );
         assert!(

@@ -30,7 +30,7 @@ pub enum TlsError {
     Load(#[from] LoadError),
     /// A self-signed certificate cannot be generated.
     #[error("cannot generate a certificate for {}: {reason}", names.join(", "))]
-    Make {
+    Generate {
         /// The host names of the certificate.
         names: Vec<String>,
         /// The reason.
@@ -38,7 +38,7 @@ pub enum TlsError {
     },
     /// The generated certificate cannot be saved.
     #[error("cannot write {}: {reason}; {}", path.display(), data_dir::remedy(reason))]
-    Keep {
+    Save {
         /// The file.
         path: PathBuf,
         /// The reason.
@@ -51,7 +51,7 @@ pub enum TlsError {
 pub(crate) struct Handshakes {
     certificates: Certificates,
     /// Whether plaintext connections are also accepted.
-    are_optional: bool,
+    allows_plaintext: bool,
     warnings: Warnings,
 }
 
@@ -79,15 +79,15 @@ impl Handshakes {
     pub(crate) fn new(
         certificates: Certificates,
         names: Vec<String>,
-        are_optional: bool,
+        allows_plaintext: bool,
     ) -> Result<Self, TlsError> {
-        if certificates.is_self_signed && !certificates.own.exists() {
-            make(&certificates, names)?;
+        if certificates.is_self_signed && !certificates.certificate.exists() {
+            generate(&certificates, names)?;
         }
         server_config(&certificates)?;
         Ok(Self {
             certificates,
-            are_optional,
+            allows_plaintext,
             warnings: Warnings::default(),
         })
     }
@@ -95,7 +95,7 @@ impl Handshakes {
     /// Performs a TLS handshake if the port requires TLS or the client initiates a handshake. On
     /// failure, logs the reason and returns `None`.
     pub(crate) async fn accept(&self, stream: Stream) -> Option<Bytes> {
-        if self.are_optional && !begins_with_tls(&stream).await.ok()? {
+        if self.allows_plaintext && !begins_with_tls(&stream).await.ok()? {
             return Some(Either::Left(stream));
         }
         let client = match &stream {
@@ -117,8 +117,8 @@ impl Handshakes {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
             Err(_) if !self.warnings.count() => None,
             Err(error) => {
-                let advice = advice(&error);
-                tracing::warn!("rejected client at {client}: {error}{advice}");
+                let hint = hint(&error);
+                tracing::warn!("rejected client at {client}: {error}{hint}");
                 None
             }
         }
@@ -146,14 +146,14 @@ async fn begins_with_tls(stream: &Stream) -> io::Result<bool> {
 /// Returns the common name in the client's certificate, if the port requires client certificates.
 pub(crate) fn common_name(stream: &TlsStream<Stream>) -> Option<Arc<str>> {
     let (_, session) = stream.get_ref();
-    let own = session.peer_certificates()?.first()?;
-    config::common_name(own).map(Into::into)
+    let certificate = session.peer_certificates()?.first()?;
+    config::common_name(certificate).map(Into::into)
 }
 
 fn server_config(files: &Certificates) -> Result<ServerConfig, TlsError> {
     let allow = |names: AllowedNames| -> Condition { Arc::new(move |der| names.allow(der)) };
     let mut config = ServerTls {
-        certificate: &files.own,
+        certificate: &files.certificate,
         key: &files.key,
         trusted: files.trusted.as_deref(),
         revoked: files.revoked.as_deref(),
@@ -166,22 +166,22 @@ fn server_config(files: &Certificates) -> Result<ServerConfig, TlsError> {
 }
 
 /// Generates a self-signed certificate.
-fn make(files: &Certificates, names: Vec<String>) -> Result<(), TlsError> {
-    let made = rcgen::generate_simple_self_signed(names.clone());
-    let made = made.map_err(|reason| TlsError::Make { names, reason })?;
+fn generate(files: &Certificates, names: Vec<String>) -> Result<(), TlsError> {
+    let generated = rcgen::generate_simple_self_signed(names.clone());
+    let generated = generated.map_err(|reason| TlsError::Generate { names, reason })?;
     let write = |path: &Path, pem: String| {
         let written = data_dir::write(path, &pem);
         let path = path.into();
-        written.map_err(|reason| TlsError::Keep { path, reason })
+        written.map_err(|reason| TlsError::Save { path, reason })
     };
     // Write the key first, because the next start assumes that the key exists if the certificate
     // exists.
-    write(&files.key, made.signing_key.serialize_pem())?;
-    write(&files.own, made.cert.pem())
+    write(&files.key, generated.signing_key.serialize_pem())?;
+    write(&files.certificate, generated.cert.pem())
 }
 
 /// Returns a hint for a failed handshake, or an empty string.
-fn advice(error: &io::Error) -> &'static str {
+fn hint(error: &io::Error) -> &'static str {
     let error = error
         .get_ref()
         .and_then(|inner| inner.downcast_ref::<Error>());

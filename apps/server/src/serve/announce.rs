@@ -14,7 +14,7 @@ use crate::command::command::Kind;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long the member may be without a leader before a warning is logged. An election finishes
 /// sooner than this, even with split votes.
-const LEADERLESS: Duration = Duration::from_secs(5);
+const LEADERLESS_WARNING_DELAY: Duration = Duration::from_secs(5);
 /// The interval between warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -32,7 +32,7 @@ pub async fn announce(api: Arc<Api>) {
             return;
         }
         if status.leader.is_none() {
-            if Instant::now() >= warn_at.max(lost_at + LEADERLESS) {
+            if Instant::now() >= warn_at.max(lost_at + LEADERLESS_WARNING_DELAY) {
                 warn_at = Instant::now() + WARNING_INTERVAL;
                 warn_no_leader(&status.members);
             }
@@ -65,7 +65,7 @@ fn missing_attributes(
     let own = (stored.get(&own.id) != Some(own)).then_some(own);
     let witnesses = members.iter().filter(|member| member.witness);
     let unnamed = witnesses.filter(|member| !stored.contains_key(&member.id.0));
-    let unnamed = unnamed.filter_map(|member| api.known.get(&member.id.0));
+    let unnamed = unnamed.filter_map(|member| api.initial_attributes.get(&member.id.0));
     own.into_iter().chain(unnamed).cloned().collect()
 }
 

@@ -21,7 +21,7 @@ const SAMPLES_PER_PERIOD: u32 = 10;
 /// The minimum interval between samples.
 const SAMPLE_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// The interval between compactions in revision mode.
-const NUMBER_INTERVAL: Duration = Duration::from_secs(300);
+const REVISION_MODE_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Runs automatic compaction until the future is dropped.
 pub async fn run(api: Arc<Api>, retention: Retention) {
@@ -55,17 +55,17 @@ pub async fn run(api: Arc<Api>, retention: Retention) {
 struct History {
     retention: Retention,
     interval: Duration,
-    seen: VecDeque<i64>,
+    samples: VecDeque<i64>,
     /// The number of samples that cover the full retention period.
-    seen_max: usize,
+    samples_max: usize,
     /// The number of samples until the next compaction.
     wait: u32,
 }
 
 impl History {
     fn new(retention: Retention) -> Self {
-        let (interval, seen_max) = match retention {
-            Retention::Revisions(_) => (NUMBER_INTERVAL, 1),
+        let (interval, samples_max) = match retention {
+            Retention::Revisions(_) => (REVISION_MODE_INTERVAL, 1),
             Retention::Time(time) => {
                 let interval = (time.min(PERIOD_MAX) / SAMPLES_PER_PERIOD).max(SAMPLE_INTERVAL_MIN);
                 let samples = time.as_nanos().div_ceil(interval.as_nanos());
@@ -80,25 +80,27 @@ impl History {
         Self {
             retention,
             interval,
-            seen: VecDeque::new(),
-            seen_max,
+            samples: VecDeque::new(),
+            samples_max,
             wait: 0,
         }
     }
 
     /// Records the current revision and returns the revision to compact to, if a compaction is due.
-    fn sample(&mut self, newest: i64) -> Option<i64> {
-        self.seen.push_back(newest);
-        if self.seen.len() > self.seen_max {
-            self.seen.pop_front();
+    fn sample(&mut self, latest: i64) -> Option<i64> {
+        self.samples.push_back(latest);
+        if self.samples.len() > self.samples_max {
+            self.samples.pop_front();
         }
         self.wait = self.wait.saturating_sub(1);
-        if self.wait > 0 || self.seen.len() < self.seen_max {
+        if self.wait > 0 || self.samples.len() < self.samples_max {
             return None;
         }
         match self.retention {
-            Retention::Time(_) => self.seen.front().copied(),
-            Retention::Revisions(kept) => Some(newest - kept).filter(|revision| *revision > 0),
+            Retention::Time(_) => self.samples.front().copied(),
+            Retention::Revisions(retained) => {
+                Some(latest - retained).filter(|revision| *revision > 0)
+            }
         }
     }
 

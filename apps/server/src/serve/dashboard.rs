@@ -60,7 +60,7 @@ pub fn router(api: &Arc<Api>, config: &Config) -> Router {
 
 /// Reports the lag of the archive to the dashboards, until the server stops.
 pub async fn show_archive_lag(api: Arc<Api>) {
-    while timeout(ARCHIVE_INTERVAL, api.endings.next(false))
+    while timeout(ARCHIVE_INTERVAL, api.terminator.next(false))
         .await
         .is_err()
     {
@@ -82,7 +82,7 @@ impl Peers for Members {
         connection.endpoints = urls.split(',').map(str::to_owned).collect();
         if let Some(user) = &*self.user.lock() {
             // Send other members a token, never the password.
-            let token = self.api.tokens.make(&self.api.reader.auth(), user);
+            let token = self.api.tokens.issue(&self.api.reader.auth(), user);
             connection.credentials.token = token.ok();
         }
         Box::pin(async move {
@@ -108,13 +108,13 @@ impl Peers for Members {
 fn connection(config: &Config) -> Connection {
     let mut connection = Connection::to(config.client_urls.clone());
     let mut ports = config.client_ports.iter();
-    if let Some(own) = ports.find_map(|port| port.certificates.as_ref()) {
+    if let Some(certificates) = ports.find_map(|port| port.certificates.as_ref()) {
         connection.tls = TlsArgs {
-            cacert: own.trusted.clone(),
-            cert: Some(own.own.clone()),
-            key: Some(own.key.clone()),
+            cacert: certificates.trusted.clone(),
+            cert: Some(certificates.certificate.clone()),
+            key: Some(certificates.key.clone()),
             // Self-signed certificates cannot be verified.
-            insecure_skip_tls_verify: own.is_self_signed,
+            insecure_skip_tls_verify: certificates.is_self_signed,
             insecure_transport: true,
         };
     }
@@ -162,15 +162,15 @@ async fn user(
     let auth = api.reader.auth();
     let auth_version = AuthVersion::of(&auth);
     if !auth.enabled {
-        connection.login.succeed();
+        connection.auth_state.mark_authenticated();
         return Ok(Some(User(None, auth_version)));
     }
-    let Some(Authorization(given)) = headers.typed_get::<Authorization<Basic>>() else {
+    let Some(Authorization(credentials)) = headers.typed_get::<Authorization<Basic>>() else {
         return Ok(None);
     };
-    let name = given.username().to_owned();
-    let is_user = api
-        .log_in(connection, &auth, &name, given.password().to_owned())
+    let name = credentials.username().to_owned();
+    let is_valid = api
+        .verify_password(connection, &auth, &name, credentials.password().to_owned())
         .await?;
-    Ok(is_user.then_some(User(Some(name), auth_version)))
+    Ok(is_valid.then_some(User(Some(name), auth_version)))
 }

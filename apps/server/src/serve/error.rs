@@ -151,9 +151,9 @@ fn start_hint(error: &StartError) -> String {
 }
 
 /// Returns a hint for a port that cannot be bound.
-fn listen_hint(refused: &io::Error, flag: &str) -> String {
-    if data_dir::is_out_of_files(refused) {
-        data_dir::remedy(refused).into()
+fn listen_hint(error: &io::Error, flag: &str) -> String {
+    if data_dir::is_out_of_files(error) {
+        data_dir::remedy(error).into()
     } else {
         format!("choose another address with {flag}")
     }

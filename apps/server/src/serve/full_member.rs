@@ -23,7 +23,7 @@ use super::{
 use crate::api::unavailable;
 use crate::config::Config;
 use crate::data_dir::{self, store_file};
-use crate::node::until;
+use crate::node::wait_for_status;
 use crate::store::{Reader, Store, StoreError};
 
 /// State passed from the replica's store factory to the API. The API holds the lock on this state
@@ -57,18 +57,18 @@ pub(super) fn serve(
     stopping: &watch::Receiver<bool>,
 ) -> Result<Option<StopReason>, ServeError> {
     let mut runtime = api_runtime()?;
-    let (mut early, mut ports) = runtime.block_on(open_ports_early(config))?;
+    let (mut startup, mut ports) = runtime.block_on(open_ports_early(config))?;
     super::check_peer_ports(config)?;
     archive::finish_restore(config)?;
     data_dir::claim(&config.data_dir, false)?;
     let builder = archive::attach(config, replica_builder(config, monitoring));
     let mut first_tokens = Some(tokens(config)?);
     let shared = Shared::default();
-    let starting = start(config, builder, open, &shared, &early, stopping.clone());
+    let starting = start(config, builder, open, &shared, &startup, stopping.clone());
     let Some(replica) = runtime.block_on(starting)? else {
         return Ok(None);
     };
-    let ended = loop {
+    let stop_reason = loop {
         let opened = shared.lock();
         let is_running = !replica.is_repairing() && replica.status().stopped.is_none();
         if let Some(reader) = opened.reader.as_ref().filter(|_| is_running) {
@@ -76,9 +76,9 @@ pub(super) fn serve(
             monitoring
                 .metrics
                 .add_store(reader.clone(), config.quota_bytes);
-            let ended = runtime.block_on(async {
+            let stop_reason = runtime.block_on(async {
                 let api = api(config, monitoring, &replica, reader.clone(), tokens)?;
-                drop(early);
+                drop(startup);
                 let failed = failed(&replica, reader);
                 let draining = after_transfer(replica.clone(), stopping.clone());
                 Ok::<_, ServeError>(serve_api(config, api.into(), failed, ports, draining).await)
@@ -86,14 +86,14 @@ pub(super) fn serve(
             drop(runtime);
             monitoring.metrics.remove_store();
             if *stopping.borrow() || !replica.is_repairing() {
-                break ended;
+                break stop_reason;
             }
             runtime = api_runtime()?;
-            (early, ports) = runtime.block_on(open_ports_early(config))?;
+            (startup, ports) = runtime.block_on(open_ports_early(config))?;
         }
         drop(opened);
         let for_status = replica.clone();
-        early.serve_during_repair(unavailable::repairing(move || for_status.status()));
+        startup.serve_during_repair(unavailable::repairing(move || for_status.status()));
         if !runtime.block_on(is_repaired(&replica, stopping.clone())) {
             break None;
         }
@@ -105,7 +105,7 @@ pub(super) fn serve(
     }
     match shared.lock().take_failure() {
         Some(error) => Err(error),
-        None => Ok(ended.or(stopped.err())),
+        None => Ok(stop_reason.or(stopped.err())),
     }
 }
 
@@ -131,7 +131,7 @@ async fn start(
     builder: Builder<Store>,
     open: impl FnMut() -> Result<Store, ServeError> + Send + 'static,
     shared: &Shared,
-    early: &StartupGuard,
+    startup: &StartupGuard,
     mut stopping: watch::Receiver<bool>,
 ) -> Result<Option<Replica<Store>>, ServeError> {
     let (sender, mut started) = oneshot::channel();
@@ -154,11 +154,12 @@ async fn start(
             }
         }
     };
-    let explain = |error: StartError| shared.lock().failure.take().unwrap_or_else(|| error.into());
+    let map_error =
+        |error: StartError| shared.lock().failure.take().unwrap_or_else(|| error.into());
     let started = started.expect("startup thread should not panic");
-    let replica = started.map_err(explain)?;
-    let waited = joining::wait(config, &replica, early, stopping).await;
-    if waited.map_err(explain)? {
+    let replica = started.map_err(map_error)?;
+    let waited = joining::wait(config, &replica, startup, stopping).await;
+    if waited.map_err(map_error)? {
         return Ok(Some(replica));
     }
     let failure = shared.lock().failure.take();
@@ -185,11 +186,11 @@ fn start_replica(
             Ok(store)
         }
         Err(error) => {
-            let damage = match &error {
+            let corrupt = match &error {
                 ServeError::Store(error) => error.corruption(),
                 _ => None,
             };
-            let summary = damage.map_or_else(|| io::Error::other(error.to_string()), corruption);
+            let summary = corrupt.map_or_else(|| io::Error::other(error.to_string()), corruption);
             shared.lock().failure = Some(error);
             Err(summary)
         }
@@ -203,15 +204,15 @@ fn corruption(text: String) -> io::Error {
 /// Waits until the API can no longer use this store. Returns the reason why the replica stopped, or
 /// `None` if the store is being repaired.
 async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason> {
-    let ended = || {
-        until(replica, |status| {
+    let stopped = || {
+        wait_for_status(replica, |status| {
             status.stopped.is_some() || replica.is_repairing()
         })
     };
     // Monitor the store directly, because the replica would not detect a store failure until the
     // next write.
     let error = tokio::select! {
-        status = ended() => return status.stopped,
+        status = stopped() => return status.stopped,
         error = reader.failed() => error,
     };
     tracing::error!(%error, "the store has failed");
@@ -219,16 +220,19 @@ async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason>
         return Some(StopReason::Machine(error.to_string().into()));
     }
     replica.report_corruption(|store| {
-        let found = store.reader().failure().and_then(|it| it.corruption());
+        let found = store
+            .reader()
+            .failure()
+            .and_then(|error| error.corruption());
         found.map_or(Ok(()), |text| Err(corruption(text)))
     });
-    ended().await.stopped
+    stopped().await.stopped
 }
 
 /// Waits for a repair to finish. Returns `false` if it failed or a shutdown signal arrived.
 async fn is_repaired(replica: &Replica<Store>, mut stopping: watch::Receiver<bool>) -> bool {
     tokio::select! {
-        _ = until(replica, |_| !replica.is_repairing()) => replica.status().stopped.is_none(),
+        _ = wait_for_status(replica, |_| !replica.is_repairing()) => replica.status().stopped.is_none(),
         _ = stopping.wait_for(|stop| *stop) => false,
     }
 }

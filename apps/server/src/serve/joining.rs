@@ -23,7 +23,7 @@ use super::startup::StartupGuard;
 use crate::config::{
     Config, DEFAULT_TOKEN, InitialMember, is_same_endpoint, next_replica_id, replica_id,
 };
-use crate::node::until;
+use crate::node::wait_for_status;
 
 /// Sets the addresses and the way in which the replica finds its cluster, and passes `settings` to
 /// the builder once they have the token and the witnesses.
@@ -67,19 +67,19 @@ pub(super) fn configure<M: RawStateMachine>(
 pub(super) async fn wait<M: RawStateMachine>(
     config: &Config,
     replica: &Replica<M>,
-    early: &StartupGuard,
+    startup: &StartupGuard,
     mut stopping: watch::Receiver<bool>,
 ) -> Result<bool, StartError> {
     let reject_clients = async {
         tokio::time::sleep(request_timeout(config)).await;
-        early.reject_clients();
+        startup.reject_clients();
         std::future::pending().await
     };
     let outcome = tokio::select! {
         biased;
         started = replica.started() => return started.map(|()| true),
         _ = stopping.wait_for(|stop| *stop) => Ok(false),
-        error = report_until_rejected(config, replica, early) => Err(error),
+        error = report_until_rejected(config, replica, startup) => Err(error),
         never = reject_clients => never,
     };
     replica.stop().await.map_err(StartError::Stopped)?;
@@ -90,12 +90,15 @@ pub(super) async fn wait<M: RawStateMachine>(
 async fn report_until_rejected<M: RawStateMachine>(
     config: &Config,
     replica: &Replica<M>,
-    early: &StartupGuard,
+    startup: &StartupGuard,
 ) -> StartError {
     let mut last = None;
     let mut logged = None;
     loop {
-        let status = until(replica, |it| it.joining != last || it.stopped.is_some()).await;
+        let status = wait_for_status(replica, |status| {
+            status.joining != last || status.stopped.is_some()
+        })
+        .await;
         if status.stopped.is_some() {
             // `started` has the error.
             return std::future::pending().await;
@@ -108,7 +111,7 @@ async fn report_until_rejected<M: RawStateMachine>(
             return StartError::NotAccepted { by, reason };
         }
         let hint = hint(config, error);
-        early.report_wait(hint.clone().unwrap_or_else(|| error.to_string()));
+        startup.report_wait(hint.clone().unwrap_or_else(|| error.to_string()));
         if let Some(hint) = hint.filter(|hint| logged.as_ref() != Some(hint)) {
             tracing::info!("{hint}");
             logged = Some(hint);

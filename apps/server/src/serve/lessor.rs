@@ -15,28 +15,28 @@ use crate::node::{Node, propose_error_status};
 use crate::store::Reader;
 
 /// The retry interval while expiry commands are rejected, for example because the disk is full.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay between a lease's deadline and the proposal to expire the lease. If this process was
 /// paused, the delay gives it time to handle queued keep-alives first.
-const GRACE: Duration = Duration::from_millis(500);
+const GRACE_PERIOD: Duration = Duration::from_millis(500);
 /// The maximum number of leases expired per batch, so that other commands are not starved.
 const EXPIRED_MAX: usize = 100;
 /// The maximum number of leases per checkpoint command.
 const CHECKPOINTED_MAX: usize = 1000;
 /// The number of searches for due checkpoints per checkpoint interval.
-const SEARCHES: u32 = 60;
+const SCANS_PER_INTERVAL: u32 = 60;
 
 /// Expires leases whenever this replica is the leader, and checkpoints them at an interval.
 pub async fn run(node: &Node, reader: &Reader, checkpoints: Option<Duration>) {
     loop {
-        let term = node.leads().await;
-        let ended = tokio::select! {
-            ended = lead(node, reader, term, checkpoints) => ended,
+        let term = node.wait_for_leadership().await;
+        let result = tokio::select! {
+            result = lead(node, reader, term, checkpoints) => result,
             () = node.leadership_lost(term) => Ok(()),
         };
-        if let Err(status) = ended {
+        if let Err(status) = result {
             tracing::debug!(term, reason = status.message(), "lease expiry is paused");
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 }
@@ -56,13 +56,13 @@ impl Lessor {
     }
 
     /// Takes a batch of leases whose deadline had passed at `time`. For each lease, the caller must
-    /// propose a [command](Self::end) and report the command's [outcome](Self::ended).
+    /// propose a [command](Self::expiry_command) and report the command's [outcome](Self::handle_outcome).
     pub fn due(&self, time: u64) -> Vec<Lease> {
         self.reader.take_ended_leases(time, EXPIRED_MAX)
     }
 
     /// Returns the command that expires a lease, and the only term in which it may take effect.
-    pub fn end(&self, lease: Lease) -> (Kind, u64) {
+    pub fn expiry_command(&self, lease: Lease) -> (Kind, u64) {
         let Lease { id, granted, .. } = lease;
         (Kind::ExpireLease(ExpireLease { id, granted }), self.term)
     }
@@ -73,7 +73,11 @@ impl Lessor {
     ///
     /// Returns the error if the command was definitely not applied. The lease then becomes due
     /// again.
-    pub fn ended(&self, id: i64, outcome: Result<(), ProposeError>) -> Result<(), ProposeError> {
+    pub fn handle_outcome(
+        &self,
+        id: i64,
+        outcome: Result<(), ProposeError>,
+    ) -> Result<(), ProposeError> {
         match outcome {
             // The command is still in the log, so no retry is needed: either the command takes
             // effect or this term ends.
@@ -98,9 +102,9 @@ async fn lead(
     let lessor = Lessor::lead(reader.clone(), term, node.time());
     // Neither task may be canceled while the term lasts, because it would lose a proposal's outcome.
     let expiry = async {
-        while let Err(status) = end_leases(node, reader, &lessor).await {
+        while let Err(status) = expire_leases(node, reader, &lessor).await {
             tracing::debug!(term, reason = status.message(), "lease expiry is paused");
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     };
     tokio::join!(expiry, checkpoint_leases(node, &lessor, checkpoints));
@@ -125,11 +129,11 @@ async fn checkpoint_leases(node: &Node, lessor: &Lessor, interval: Option<Durati
                 Err(_) => reader.cancel_checkpoints(&due),
             }
         }
-        tokio::time::sleep(interval / SEARCHES).await;
+        tokio::time::sleep(interval / SCANS_PER_INTERVAL).await;
     }
 }
 
-async fn end_leases(node: &Node, reader: &Reader, lessor: &Lessor) -> Result<(), Status> {
+async fn expire_leases(node: &Node, reader: &Reader, lessor: &Lessor) -> Result<(), Status> {
     let mut granted = reader.first_lease_end();
     loop {
         granted.mark_unchanged();
@@ -139,10 +143,10 @@ async fn end_leases(node: &Node, reader: &Reader, lessor: &Lessor) -> Result<(),
                 wait_for_keep_alives(node).await?;
                 expire(node, lessor, now).await?;
             }
-            Some(left) => {
-                let left = Duration::from_nanos(left);
+            Some(remaining) => {
+                let remaining = Duration::from_nanos(remaining);
                 // Wake up early if another lease now has the earliest deadline.
-                drop(tokio::time::timeout(left, granted.changed()).await);
+                drop(tokio::time::timeout(remaining, granted.changed()).await);
             }
             None if granted.changed().await.is_err() => return Ok(()),
             None => {}
@@ -158,7 +162,7 @@ async fn wait_for_keep_alives(node: &Node) -> Result<(), Status> {
     let delay = status
         .election_timeout
         .saturating_sub(status.timing.election);
-    tokio::time::sleep(GRACE + delay).await;
+    tokio::time::sleep(GRACE_PERIOD + delay).await;
     Ok(())
 }
 
@@ -169,17 +173,17 @@ async fn expire(node: &Node, lessor: &Lessor, time: u64) -> Result<(), Status> {
         if due.is_empty() {
             return Ok(());
         }
-        let end = |lease| {
-            let (command, term) = lessor.end(lease);
+        let propose = |lease| {
+            let (command, term) = lessor.expiry_command(lease);
             node.propose_in_term(term, command)
         };
         let proposed: Vec<_> = due
             .into_iter()
-            .map(|lease| (lease.id, end(lease)))
+            .map(|lease| (lease.id, propose(lease)))
             .collect();
         let mut rejected = None;
         for (id, proposed) in proposed {
-            rejected = lessor.ended(id, proposed.await).err().or(rejected);
+            rejected = lessor.handle_outcome(id, proposed.await).err().or(rejected);
         }
         if let Some(error) = rejected {
             return Err(propose_error_status(error));

@@ -42,7 +42,7 @@ use crate::command::MemberAttributes;
 use crate::config::{self, Address, AuthToken, Config, PortServices, ServeArgs, environment};
 use crate::data_dir::{self, state_dir};
 use crate::metrics::Metrics;
-use crate::node::{Node, until};
+use crate::node::{Node, wait_for_status};
 use crate::port::connections::{self, Clients};
 use crate::port::http;
 use crate::port::listener::Listener;
@@ -137,13 +137,13 @@ fn log_settings(config: &Config) {
              ignored; use `little-raft member` to change the membership or peer URLs"
         );
     }
-    let mut open = config
+    let mut exposed = config
         .peer_addresses
         .iter()
         .filter(|address| !address.ip().is_loopback());
-    if let (true, Some(open)) = (config.is_peer_port_unauthenticated, open.next()) {
+    if let (true, Some(exposed)) = (config.is_peer_port_unauthenticated, exposed.next()) {
         tracing::warn!(
-            "peer port {open} is unauthenticated, so anyone who can reach it can impersonate a \
+            "peer port {exposed} is unauthenticated, so anyone who can reach it can impersonate a \
              member and destroy data; restrict access to it, or configure certificates \
              (--peer-cert-file)"
         );
@@ -153,7 +153,7 @@ fn log_settings(config: &Config) {
 /// Binds the client ports. This is the first step of startup, because a port conflict is the most
 /// common mistake, and a start that fails for this reason should not leave a data directory behind.
 async fn open_ports(config: &Config) -> Result<Vec<Port>, ServeError> {
-    let places = connections::places(config.max_message_bytes());
+    let limits = connections::client_limits(config.max_message_bytes());
     let mut ports = Vec::new();
     for port in &config.client_ports {
         let listener = Listener::new(&port.address).await;
@@ -163,10 +163,10 @@ async fn open_ports(config: &Config) -> Result<Vec<Port>, ServeError> {
             source,
         })?;
         let certificates = port.certificates.clone();
-        let handshakes =
-            certificates.map(|tls| Handshakes::new(tls, config.client_hosts(), port.is_open));
-        let clients = connections::accept(listener, handshakes.transpose()?, places.clone());
-        ports.push((clients, port.content));
+        let handshakes = certificates
+            .map(|tls| Handshakes::new(tls, config.client_hosts(), port.allows_plaintext));
+        let clients = connections::accept(listener, handshakes.transpose()?, limits.clone());
+        ports.push((clients, port.services));
     }
     Ok(ports)
 }
@@ -174,10 +174,10 @@ async fn open_ports(config: &Config) -> Result<Vec<Port>, ServeError> {
 /// Binds the client ports, and begins the startup phase on them.
 async fn open_ports_early(config: &Config) -> Result<(StartupGuard, Vec<Port>), ServeError> {
     let ports = open_ports(config).await?.into_iter();
-    let early = StartupGuard::begin();
-    let ports = ports.map(|(clients, content)| (early.answer(clients), content));
+    let startup = StartupGuard::begin();
+    let ports = ports.map(|(clients, services)| (startup.intercept(clients), services));
     let ports = ports.collect();
-    Ok((early, ports))
+    Ok((startup, ports))
 }
 
 /// Checks that the peer ports are available. This check detects a port conflict early, because the
@@ -194,9 +194,9 @@ fn check_peer_ports(config: &Config) -> Result<(), ServeError> {
 }
 
 /// Converts the replica's stop reason, if any, to the result of the process.
-fn conclude(ended: Option<StopReason>) -> Result<(), ServeError> {
+fn log_stop(stop_reason: Option<StopReason>) -> Result<(), ServeError> {
     tracing::info!("stopped");
-    match ended {
+    match stop_reason {
         None => Ok(()),
         // As in etcd, removal from the cluster is not a failure, because the operator requested it
         // and a restart would not help.
@@ -229,9 +229,9 @@ async fn serve_api(
     tokio::spawn({
         let api = Arc::clone(&api);
         let stopping = closing;
-        async move { api.endings.follow(&api.node, stopping).await }
+        async move { api.terminator.follow(&api.node, stopping).await }
     });
-    let ending_leases = tokio::spawn({
+    let lease_expiry = tokio::spawn({
         let api = Arc::clone(&api);
         let checkpoints = config.lease_checkpoints;
         async move { lessor::run(&api.node, &api.reader, checkpoints).await }
@@ -247,16 +247,16 @@ async fn serve_api(
     if let Some(interval) = config.scrub_interval {
         let reader = api.reader.clone();
         let node = api.node.clone();
-        let is_dispensable = move || node.status().others_form_majority;
-        tokio::spawn(scrub::run(reader, interval, is_dispensable));
+        let can_repair = move || node.status().others_form_majority;
+        tokio::spawn(scrub::run(reader, interval, can_repair));
     }
     let routers = Routers {
         dashboard: dashboard::router(&api, config),
         ..Arc::clone(&api).routers()
     };
-    let ended = serve_all(config, routers, failed, ports, stopping.clone()).await;
+    let stop_reason = serve_all(config, routers, failed, ports, stopping.clone()).await;
     announcing.abort();
-    ending_leases.abort();
+    lease_expiry.abort();
     if let Some(compacting) = compacting {
         compacting.abort();
     }
@@ -267,7 +267,7 @@ async fn serve_api(
     if let Some(traces) = &api.traces {
         traces.stop().await;
     }
-    ended
+    stop_reason
 }
 
 /// Runs the server as a witness.
@@ -276,15 +276,15 @@ async fn witness(
     monitoring: &Monitoring,
     stopping: watch::Receiver<bool>,
 ) -> Result<Option<StopReason>, ServeError> {
-    let (early, ports) = open_ports_early(config).await?;
+    let (startup, ports) = open_ports_early(config).await?;
     check_peer_ports(config)?;
     data_dir::claim(&config.data_dir, true)?;
     let metrics = monitoring.metrics.clone();
     let replica = replica_builder(config, monitoring).start_witness()?;
-    if !joining::wait(config, &replica, &early, stopping.clone()).await? {
+    if !joining::wait(config, &replica, &startup, stopping.clone()).await? {
         return Ok(None);
     }
-    drop(early);
+    drop(startup);
     let members = config.initial_members.iter();
     let names = members.map(|member| (member.id, member.name.clone()));
     let witness = Arc::new(Witness {
@@ -293,23 +293,23 @@ async fn witness(
         metrics,
     });
     tracing::info!(member = %format_args!("{:x}", config.id), replica = %config.id, "running as a witness, which votes but stores no data");
-    let ended = witness_ended(config, &witness.replica);
+    let stop_reason = witness_stopped(config, &witness.replica);
     let routers = Arc::clone(&witness).routers();
-    let ended = serve_all(config, routers, ended, ports, stopping).await;
+    let stop_reason = serve_all(config, routers, stop_reason, ports, stopping).await;
     let stopped = witness.replica.stop().await;
-    Ok(ended.or(stopped.err()))
+    Ok(stop_reason.or(stopped.err()))
 }
 
 /// Waits until a witness stops. The data directory is claimed again after each repair, because the
 /// directory may have been deleted.
-async fn witness_ended<M: RawStateMachine>(
+async fn witness_stopped<M: RawStateMachine>(
     config: &Config,
     replica: &Replica<M>,
 ) -> Option<StopReason> {
     let mut last_repair = replica.status().repair;
     loop {
         let is_repaired = |status: &Status| status.repair != last_repair && !replica.is_repairing();
-        let status = until(replica, |status| {
+        let status = wait_for_status(replica, |status| {
             status.stopped.is_some() || is_repaired(status)
         })
         .await;
@@ -342,7 +342,7 @@ fn api(
         hub,
         archiver,
         unarchived_since: Mutex::default(),
-        endings: Terminator::default(),
+        terminator: Terminator::default(),
         reader,
         node: Node::new(
             replica.clone(),
@@ -354,13 +354,13 @@ fn api(
         traces: config.traces.as_ref().and_then(Traces::start),
         id: config.id,
         peer_tls: config.peer_tls.clone(),
-        known: known(config),
+        initial_attributes: initial_attributes(config),
         quota_bytes: config.quota_bytes,
         rejected_bytes: AtomicU64::new(0),
         max_message_bytes: config.max_message_bytes(),
         txn_ops_max: config.txn_ops_max,
         access: config.access.clone(),
-        certificates_name_users: config.certificates_name_users,
+        has_cert_auth: config.has_cert_auth,
         tokens,
         work: Arc::default(),
         bcrypt_cost: config.bcrypt_cost,
@@ -415,7 +415,7 @@ fn replica_builder<M: RawStateMachine>(config: &Config, monitoring: &Monitoring)
         .timing(timing)
 }
 
-fn known(config: &Config) -> BTreeMap<u64, MemberAttributes> {
+fn initial_attributes(config: &Config) -> BTreeMap<u64, MemberAttributes> {
     let initial_members = config.initial_members.iter().filter(|_| !config.joins);
     let initial_members = initial_members.map(|member| MemberAttributes {
         id: member.id.0,
@@ -435,30 +435,30 @@ fn known(config: &Config) -> BTreeMap<u64, MemberAttributes> {
         .collect()
 }
 
-/// Serves until `stopping` is set or `broken` resolves. Returns the result of `broken` if it
+/// Serves until `stopping` is set or `failure` resolves. Returns the result of `failure` if it
 /// resolved.
 async fn serve_all(
     config: &Config,
     routers: Routers,
-    broken: impl Future<Output = Option<StopReason>>,
+    failure: impl Future<Output = Option<StopReason>>,
     ports: Vec<Port>,
     mut stopping: watch::Receiver<bool>,
 ) -> Option<StopReason> {
     let stop_servers = CancellationToken::new();
     let mut servers = JoinSet::new();
-    for (clients, content) in ports {
-        let handler = routers.at(content, config);
+    for (clients, services) in ports {
+        let handler = routers.at(services, config);
         servers.spawn(http::serve(
             clients,
             handler,
-            config.access.calls_max,
+            config.access.streams_max,
             stop_servers.clone(),
         ));
     }
     notify(NotifyState::Ready);
     let failure = tokio::select! {
         _ = stopping.wait_for(|stop| *stop) => None,
-        reason = broken => reason,
+        reason = failure => reason,
     };
     tracing::info!("stopping");
     // Notify systemd only on a requested shutdown. After a failure, the member may repair itself

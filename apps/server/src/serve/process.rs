@@ -5,7 +5,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
 use super::{
-    Monitoring, ServeError, certificate_expiry, conclude, full_member, joining, log_settings,
+    Monitoring, ServeError, certificate_expiry, full_member, joining, log_settings, log_stop,
     parent, witness,
 };
 use crate::config::{Config, ServeArgs};
@@ -26,7 +26,7 @@ pub(super) fn serve(args: &ServeArgs) -> Result<(), ServeError> {
     log_settings(&config);
     loop {
         let error = match run(&config, &outer, &stopping) {
-            Ok(ended) => return conclude(ended),
+            Ok(stop_reason) => return log_stop(stop_reason),
             Err(error) => error,
         };
         let ServeError::Start(StartError::NotAccepted { reason, .. }) = &error else {

@@ -20,8 +20,8 @@ const RETRIES_PER_WARNING: u64 = 60;
 
 /// Scrubs the store once per interval. If corruption is found, the store is marked as failed, which
 /// triggers a repair. A repair takes this member out of service, so that is postponed until
-/// `is_dispensable` returns `true`.
-pub(super) async fn run(reader: Reader, interval: Duration, is_dispensable: impl Fn() -> bool) {
+/// `can_repair` returns `true`.
+pub(super) async fn run(reader: Reader, interval: Duration, can_repair: impl Fn() -> bool) {
     let error = loop {
         tokio::select! {
             () = sleep(interval) => {}
@@ -32,7 +32,7 @@ pub(super) async fn run(reader: Reader, interval: Duration, is_dispensable: impl
         }
     };
     for attempt in 0.. {
-        if is_dispensable() {
+        if can_repair() {
             break;
         }
         if attempt % RETRIES_PER_WARNING == 0 {

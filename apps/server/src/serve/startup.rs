@@ -42,7 +42,7 @@ pub(crate) struct StartupGuard {
     overdue: CancellationToken,
     ended: CancellationToken,
     has_waited: Cell<bool>,
-    news: AbortHandle,
+    timeout_extender: AbortHandle,
 }
 
 impl StartupGuard {
@@ -54,7 +54,7 @@ impl StartupGuard {
             ))
         };
         extend();
-        let news = tokio::spawn(async move {
+        let timeout_extender = tokio::spawn(async move {
             loop {
                 sleep(EXTENSION_INTERVAL).await;
                 extend();
@@ -66,7 +66,7 @@ impl StartupGuard {
             overdue: CancellationToken::new(),
             ended: CancellationToken::new(),
             has_waited: Cell::new(false),
-            news: news.abort_handle(),
+            timeout_extender: timeout_extender.abort_handle(),
         }
     }
 
@@ -91,12 +91,12 @@ impl StartupGuard {
 
     /// Serves HTTP endpoints on a port during startup. Returns all other connections, which are
     /// held until startup completes.
-    pub fn answer(&self, mut clients: Clients) -> Clients {
-        let (waiting, served) = channel(1);
+    pub fn intercept(&self, mut clients: Clients) -> Clients {
+        let (waiting, receiver) = channel(1);
         let reason = self.reason.subscribe();
         let reason = move || format!("the server is starting: {}", *reason.borrow());
         let phase = Phase {
-            pages: unavailable::router(reason),
+            router: unavailable::router(reason),
             repairing: self.repairing.subscribe(),
             overdue: self.overdue.clone(),
             ended: self.ended.clone(),
@@ -111,20 +111,20 @@ impl StartupGuard {
                 let waiting = waiting.clone();
                 let phase = phase.clone();
                 tokio::spawn(async move {
-                    if let Some(client) = answer_early(client, phase).await {
+                    if let Some(client) = serve_early(client, phase).await {
                         // Sending fails only if the server has stopped in the meantime.
                         let _ = waiting.send(client).await;
                     }
                 });
             }
         });
-        Clients::new(served)
+        Clients::new(receiver)
     }
 }
 
 impl Drop for StartupGuard {
     fn drop(&mut self) {
-        self.news.abort();
+        self.timeout_extender.abort();
         self.ended.cancel();
     }
 }
@@ -132,15 +132,15 @@ impl Drop for StartupGuard {
 /// The state of the startup phase, as a connection observes it.
 #[derive(Clone)]
 struct Phase {
-    pages: Router,
+    router: Router,
     repairing: watch::Receiver<Option<Router>>,
     overdue: CancellationToken,
     ended: CancellationToken,
 }
 
-/// Serves any client during a repair, and `pages` to an HTTP/1 client during the rest of startup.
+/// Serves any client during a repair, and `router` to an HTTP/1 client during the rest of startup.
 /// Returns a gRPC or gateway client once startup completes, or rejects it if startup is overdue.
-async fn answer_early(client: Client, mut phase: Phase) -> Option<Client> {
+async fn serve_early(client: Client, mut phase: Phase) -> Option<Client> {
     let ended = phase.ended;
     let repairing = phase.repairing.wait_for(Option::is_some);
     let repair_router = async { repairing.await.ok()?.clone() };
@@ -149,14 +149,14 @@ async fn answer_early(client: Client, mut phase: Phase) -> Option<Client> {
         if !is_http1 || client.is_post().await {
             phase.overdue.cancelled().await;
         }
-        is_http1.then_some(phase.pages)
+        is_http1.then_some(phase.router)
     };
     let router = tokio::select! {
         biased;
         () = ended.cancelled() => None,
         Some(router) = repair_router => Some(router),
         router = startup_router => Some(router?),
-        () = client.connection.login.closed() => return None,
+        () = client.connection.auth_state.closed() => return None,
     };
     let Some(router) = router else {
         return Some(client);
@@ -164,7 +164,7 @@ async fn answer_early(client: Client, mut phase: Phase) -> Option<Client> {
     // An HTTP/1 connection closes after one response, and closing it earlier could drop a request.
     let stop = tokio::select! {
         is_http1 = client.is_http1() => if is_http1 { CancellationToken::new() } else { ended },
-        () = client.connection.login.closed() => return None,
+        () = client.connection.auth_state.closed() => return None,
     };
     serve_client(client, Handler::from_service(router), None, stop).await;
     None
@@ -177,22 +177,22 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::port::connections::{accept, places};
+    use crate::port::connections::{accept, client_limits};
 
     const TIMEOUT: Duration = Duration::from_secs(20);
 
-    async fn page(port: std::net::SocketAddr, path: &str) -> String {
+    async fn http_get(port: std::net::SocketAddr, path: &str) -> String {
         let mut client = TcpStream::connect(port)
             .await
             .expect("server should be listening");
         let request = format!("GET {path} HTTP/1.1\r\nHost: test\r\n\r\n");
         let sent = client.write_all(request.as_bytes()).await;
         sent.expect("write should succeed");
-        let mut answer = String::new();
-        let read = timeout(TIMEOUT, client.read_to_string(&mut answer)).await;
+        let mut response = String::new();
+        let read = timeout(TIMEOUT, client.read_to_string(&mut response)).await;
         read.expect("connection should close")
             .expect("response should be UTF-8");
-        answer
+        response
     }
 
     #[tokio::test]
@@ -201,30 +201,38 @@ mod tests {
             .await
             .expect("a port should be available");
         let address = port.local_addr().expect("listener should be bound");
-        let early = StartupGuard::begin();
-        let mut clients = early.answer(accept(port, None, places(100)));
+        let startup = StartupGuard::begin();
+        let mut clients = startup.intercept(accept(port, None, client_limits(100)));
         let mut grpc = TcpStream::connect(address)
             .await
             .expect("server should be listening");
         let preface = grpc.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
         preface.expect("write should succeed");
 
-        assert!(page(address, "/livez").await.starts_with("HTTP/1.1 200"));
-        assert!(page(address, "/readyz").await.starts_with("HTTP/1.1 503"));
+        assert!(
+            http_get(address, "/livez")
+                .await
+                .starts_with("HTTP/1.1 200")
+        );
+        assert!(
+            http_get(address, "/readyz")
+                .await
+                .starts_with("HTTP/1.1 503")
+        );
         let waiting = timeout(Duration::from_millis(50), clients.next()).await;
         assert!(
             waiting.is_err(),
             "gRPC connection was accepted during startup"
         );
 
-        drop(early);
+        drop(startup);
         let client = timeout(TIMEOUT, clients.next()).await;
         let mut client = client
             .expect("connection should be accepted")
             .expect("port should be open");
-        let mut begin = [0; 3];
-        let read = client.read_exact(&mut begin).await;
+        let mut prefix = [0; 3];
+        let read = client.read_exact(&mut prefix).await;
         read.expect("preface should be preserved");
-        assert_eq!(&begin, b"PRI");
+        assert_eq!(&prefix, b"PRI");
     }
 }

@@ -36,7 +36,7 @@ fn sole_member(data_dir: &std::path::Path) -> Config {
 }
 
 /// Returns a store containing a key, at the given position.
-fn with_a_key(file: &File, key: &Bytes, (before, library): (LogId, LibraryState)) -> Store {
+fn store_with_key(file: &File, key: &Bytes, (before, library): (LogId, LibraryState)) -> Store {
     let mut store = corruption::open(file).unwrap();
     let put = encode(Kind::Put(PutRequest {
         key: key.clone(),
@@ -58,10 +58,10 @@ fn corruption_found_by_a_read_stops_the_server() {
     let file = File::default();
     let restoration = Restoration::new(config.id, [(config.id, &config.peer_address)], "backup");
     restore_cluster(&data_dir, &restoration).unwrap();
-    let store = with_a_key(&file, &key, restoration.machine_at());
+    let store = store_with_key(&file, &key, restoration.machine_at());
     let reader = store.reader();
     let (_stop, stopping) = watch::channel(false);
-    let (sender, ended) = std::sync::mpsc::channel();
+    let (sender, result) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         let mut store = Some(store);
         let open = move || Ok(store.take().expect("store should be opened only once"));
@@ -75,7 +75,7 @@ fn corruption_found_by_a_read_stops_the_server() {
 
     // After this write, only a read can reveal the corruption.
     while reader.attributes().is_empty() {
-        let early = ended.recv_timeout(Duration::from_millis(10));
+        let early = result.recv_timeout(Duration::from_millis(10));
         assert!(early.is_err(), "{early:?}");
     }
     let request = RangeRequest {
@@ -83,30 +83,30 @@ fn corruption_found_by_a_read_stops_the_server() {
         ..RangeRequest::default()
     };
     assert_eq!(reader.range(&request).unwrap().0.count, 1);
-    file.rot();
+    file.corrupt();
     assert_eq!(reader.range(&request).unwrap_err(), Rejection::Corrupt);
-    let ended = ended.recv_timeout(Duration::from_secs(30));
-    let error = ended.expect("server should stop").unwrap_err();
-    let is_damage = matches!(error, ServeError::Store(StoreError::Corrupt { .. }));
-    assert!(is_damage, "{error}");
+    let result = result.recv_timeout(Duration::from_secs(30));
+    let error = result.expect("server should stop").unwrap_err();
+    let is_corrupt = matches!(error, ServeError::Store(StoreError::Corrupt { .. }));
+    assert!(is_corrupt, "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn scrub_finds_corruption_in_unread_data() {
     let file = File::default();
-    let store = with_a_key(&file, &Bytes::from_static(b"key"), Default::default());
+    let store = store_with_key(&file, &Bytes::from_static(b"key"), Default::default());
     let reader = store.reader();
     assert_eq!(reader.scrub(Default::default(), 1 << 20).unwrap(), None);
-    file.rot();
+    file.corrupt();
     // The repair is postponed once, and the store must stay usable in the meantime.
     let usable = reader.clone();
     let checks = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&checks);
-    let is_dispensable =
+    let can_repair =
         move || usable.failure().is_none() && counted.fetch_add(1, Ordering::SeqCst) > 0;
-    let pass = scrub::run(reader.clone(), Duration::from_millis(1), is_dispensable);
-    let ended = tokio::time::timeout(Duration::from_secs(30), pass).await;
-    ended.expect("scrub should stop at the corruption");
+    let pass = scrub::run(reader.clone(), Duration::from_millis(1), can_repair);
+    let result = tokio::time::timeout(Duration::from_secs(30), pass).await;
+    result.expect("scrub should stop at the corruption");
     assert!(matches!(reader.failure(), Some(StoreError::Corrupt { .. })));
     assert_eq!(checks.load(Ordering::SeqCst), 2);
 }

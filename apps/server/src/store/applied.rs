@@ -16,7 +16,7 @@ const SHORT_MAX: usize = 100;
 
 /// A response whose keys have been selected but not yet read.
 pub struct PendingResponse {
-    answer: CommandResponse,
+    response: CommandResponse,
     /// The selected keys of each range and deletion, in order. `None` for a deletion that does not
     /// return its keys.
     selected: Vec<Option<Selection>>,
@@ -26,18 +26,18 @@ pub struct PendingResponse {
 
 impl fmt::Debug for PendingResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.answer.fmt(f)
+        self.response.fmt(f)
     }
 }
 
 impl PendingResponse {
     pub(super) fn new(
-        answer: CommandResponse,
+        response: CommandResponse,
         selected: Vec<Option<Selection>>,
         view: Option<DiskView>,
     ) -> Self {
         Self {
-            answer,
+            response,
             selected,
             view,
         }
@@ -54,9 +54,9 @@ impl PendingResponse {
     /// # Errors
     ///
     /// Returns an error if a record is unreadable or corrupt.
-    pub fn answer(self) -> Result<CommandResponse, Rejection> {
+    pub fn into_response(self) -> Result<CommandResponse, Rejection> {
         let Self {
-            mut answer,
+            mut response,
             selected,
             view,
         } = self;
@@ -66,12 +66,12 @@ impl PendingResponse {
                 (Some(selected), Some(view)) => selected.read(view),
                 _ => Ok(Page::default()),
             });
-        match &mut answer {
+        match &mut response {
             CommandResponse::DeleteRange(deletion) => deletion.prev_kvs = next(&mut pages)?.kvs,
             CommandResponse::Txn(txn) => fill(txn, &mut pages)?,
             _ => {}
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 

@@ -27,7 +27,7 @@ impl Execution<'_> {
             return Ok(());
         }
         let stored = auth.encode_to_vec();
-        self.state.history = crc32c::crc32c_append(self.state.history, &stored);
+        self.state.digest = crc32c::crc32c_append(self.state.digest, &stored);
         Ok(())
     }
 }
@@ -172,11 +172,11 @@ impl Auth {
             return Err(AuthRejection::InvalidManagement);
         }
         let permissions = &mut self.find_role(&request.name)?.permissions;
-        let same = permissions.iter_mut().find(|permission| {
+        let existing = permissions.iter_mut().find(|permission| {
             (&permission.key, &permission.range_end) == (&granted.key, &granted.range_end)
         });
-        match same {
-            Some(same) => same.perm_type = granted.perm_type,
+        match existing {
+            Some(existing) => existing.perm_type = granted.perm_type,
             None => {
                 let at = permissions.partition_point(|permission| permission.key <= granted.key);
                 permissions.insert(at, granted);

@@ -61,19 +61,19 @@ impl Budget {
     /// # Errors
     ///
     /// Returns an error if the key limit is exceeded.
-    pub fn walk(
+    pub fn charge_scan(
         &self,
         index: &Index,
         range: KeyRange<'_>,
         compacted: i64,
     ) -> Result<(), Rejection> {
-        let Some(left) = &self.keys else {
+        let Some(remaining) = &self.keys else {
             return Ok(());
         };
         // Stop counting as soon as the limit is exceeded.
-        let keys = index.count(range, compacted, left.get().saturating_add(1));
-        let more = if range.end.is_empty() { 0 } else { RANGE_KEYS };
-        spend(&self.keys, keys + more)
+        let keys = index.count(range, compacted, remaining.get().saturating_add(1));
+        let overhead = if range.end.is_empty() { 0 } else { RANGE_KEYS };
+        spend(&self.keys, keys + overhead)
     }
 
     /// Charges for keys that are held in memory until they are sorted and read.
@@ -81,7 +81,7 @@ impl Budget {
     /// # Errors
     ///
     /// Returns an error if the byte limit is exceeded.
-    pub fn keep(&self, keys: usize) -> Result<(), Rejection> {
+    pub fn charge_keys(&self, keys: usize) -> Result<(), Rejection> {
         spend(&self.bytes, KEY_BYTES * keys as u64)
     }
 
@@ -95,10 +95,10 @@ impl Budget {
     }
 }
 
-fn spend(left: &Option<Cell<u64>>, cost: u64) -> Result<(), Rejection> {
-    if let Some(left) = left {
-        let rest = left.get().checked_sub(cost);
-        left.set(rest.ok_or(Rejection::ReadsTooMuch)?);
+fn spend(remaining: &Option<Cell<u64>>, cost: u64) -> Result<(), Rejection> {
+    if let Some(remaining) = remaining {
+        let balance = remaining.get().checked_sub(cost);
+        remaining.set(balance.ok_or(Rejection::ReadsTooMuch)?);
     }
     Ok(())
 }

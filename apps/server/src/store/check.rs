@@ -111,7 +111,7 @@ fn txn_parts(request: &TxnRequest, ops_max: usize) -> Result<(), Rejection> {
         .len()
         .max(request.success.len())
         .max(request.failure.len());
-    let left = ops_max.checked_sub(ops).ok_or(Rejection::TooManyOps)?;
+    let remaining = ops_max.checked_sub(ops).ok_or(Rejection::TooManyOps)?;
     if request.compare.iter().any(|compare| compare.key.is_empty()) {
         return Err(Rejection::EmptyKey);
     }
@@ -120,7 +120,7 @@ fn txn_parts(request: &TxnRequest, ops_max: usize) -> Result<(), Rejection> {
             Some(Request::RequestRange(request)) => range(request)?,
             Some(Request::RequestPut(request)) => put(request)?,
             Some(Request::RequestDeleteRange(request)) => delete_range(request)?,
-            Some(Request::RequestTxn(request)) => txn_parts(request, left)?,
+            Some(Request::RequestTxn(request)) => txn_parts(request, remaining)?,
             None => return Err(Rejection::KeyNotFound),
         }
     }
@@ -203,12 +203,12 @@ impl<'a> Deletes<'a> {
     }
 
     fn add_range(&mut self, mut key: &'a [u8], mut end: &'a [u8]) {
-        while let Some((&from, &upto)) = self.ranges.range(..=end).next_back() {
-            if upto < key {
+        while let Some((&from, &up_to)) = self.ranges.range(..=end).next_back() {
+            if up_to < key {
                 break;
             }
             self.ranges.remove(from);
-            (key, end) = (key.min(from), end.max(upto));
+            (key, end) = (key.min(from), end.max(up_to));
         }
         self.ranges.insert(key, end);
     }
@@ -260,19 +260,19 @@ fn op_cost(op: &RequestOp) -> u64 {
 }
 
 /// Returns the keys whose existing values a command may rewrite because of `ignore_value`.
-pub fn keys_of_kept_values(command: &Kind) -> Vec<&[u8]> {
+pub fn ignore_value_keys(command: &Kind) -> Vec<&[u8]> {
     match command {
         Kind::Put(put) if put.ignore_value => vec![&put.key],
-        Kind::Txn(txn) => kept_in(txn),
+        Kind::Txn(txn) => ignore_value_keys_in(txn),
         _ => Vec::new(),
     }
 }
 
-fn kept_in(txn: &TxnRequest) -> Vec<&[u8]> {
+fn ignore_value_keys_in(txn: &TxnRequest) -> Vec<&[u8]> {
     let ops = txn.success.iter().chain(&txn.failure);
     let kept = ops.flat_map(|op| match &op.request {
         Some(Request::RequestPut(put)) if put.ignore_value => vec![&put.key[..]],
-        Some(Request::RequestTxn(nested)) => kept_in(nested),
+        Some(Request::RequestTxn(nested)) => ignore_value_keys_in(nested),
         _ => Vec::new(),
     });
     kept.collect()

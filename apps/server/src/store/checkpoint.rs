@@ -23,7 +23,7 @@ pub struct Checkpoint {
     /// The compaction revision. Reads below it are rejected.
     pub compacted: i64,
     /// A running checksum of all writes, which is the same on every replica at a given revision.
-    pub history: u32,
+    pub digest: u32,
     /// The members, leases, users and roles, which are stored in a separate record.
     pub registry: Registry,
 }
@@ -36,7 +36,7 @@ impl Default for Checkpoint {
             library: LibraryState::default(),
             revision: 1,
             compacted: NEVER_COMPACTED,
-            history: 0,
+            digest: 0,
             registry: Registry::default(),
         }
     }
@@ -51,7 +51,7 @@ impl Checkpoint {
         out.extend_from_slice(&self.position.term.to_le_bytes());
         out.extend_from_slice(&self.revision.to_le_bytes());
         out.extend_from_slice(&self.compacted.to_le_bytes());
-        out.extend_from_slice(&self.history.to_le_bytes());
+        out.extend_from_slice(&self.digest.to_le_bytes());
         out.extend_from_slice(&self.library.0);
         out.extend_from_slice(&crc32c::crc32c(&out).to_le_bytes());
         out
@@ -74,7 +74,7 @@ impl Checkpoint {
             library: LibraryState(Bytes::copy_from_slice(library)),
             revision: i64::from_le_bytes(*revision),
             compacted: i64::from_le_bytes(*compacted),
-            history: u32::from_le_bytes(*history),
+            digest: u32::from_le_bytes(*history),
             registry: Registry::default(),
         })
     }

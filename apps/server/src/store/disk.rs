@@ -27,7 +27,7 @@ use crate::data_dir;
 
 const RECORDS: TableDefinition<'_, (i64, u32), &[u8]> = TableDefinition::new("records");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
-const POINT: &str = "point";
+const CHECKPOINT: &str = "point";
 /// The metadata key of the registry. It is named "attributes" because early versions stored only
 /// member attributes there.
 const REGISTRY: &str = "attributes";
@@ -46,9 +46,9 @@ pub struct Disk {
     /// installed.
     database: RwLock<Arc<CatchDropPanic<Database>>>,
     /// The view that readers use while a snapshot is replacing all records.
-    before: Mutex<Option<CatchDropPanic<ReadTransaction>>>,
+    old_view: Mutex<Option<CatchDropPanic<ReadTransaction>>>,
     /// Held for the duration of that replacement.
-    exchange: Mutex<()>,
+    replace_lock: Mutex<()>,
     space: Space,
     health: Arc<Health>,
 }
@@ -65,12 +65,12 @@ pub struct DiskView {
 /// guard is dropped.
 pub struct ReplaceGuard<'a> {
     disk: &'a Disk,
-    _turn: MutexGuard<'a, ()>,
+    _lock: MutexGuard<'a, ()>,
 }
 
 impl Drop for ReplaceGuard<'_> {
     fn drop(&mut self) {
-        *self.disk.before.lock() = None;
+        *self.disk.old_view.lock() = None;
     }
 }
 
@@ -85,13 +85,13 @@ pub struct DiskWrite {
 
 /// Opens or creates the database. A new file is renamed into place only when complete, because a
 /// file left half-initialized by a crash would look corrupt.
-fn open_or_make(builder: &redb::Builder, path: &Path) -> Result<Database, DatabaseError> {
+fn open_or_create(builder: &redb::Builder, path: &Path) -> Result<Database, DatabaseError> {
     if path.exists() {
         data_dir::sync_parent_dir(path)?;
         return builder.create(path);
     }
-    let half_made = path.with_extension("new");
-    let file = data_dir::private().open(&half_made)?;
+    let temporary = path.with_extension("new");
+    let file = data_dir::private_options().open(&temporary)?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => {}
         // Another process is creating the store or has just renamed the file.
@@ -103,7 +103,7 @@ fn open_or_make(builder: &redb::Builder, path: &Path) -> Result<Database, Databa
     }
     file.set_len(0)?;
     let database = builder.create_with_backend(FileBackend::new(file)?)?;
-    data_dir::rename(&half_made, path)?;
+    data_dir::rename(&temporary, path)?;
     Ok(database)
 }
 
@@ -116,7 +116,7 @@ impl Disk {
     /// Returns an error if the file is in use, is corrupt or has a newer format, or on an I/O
     /// error.
     pub fn open(path: &Path) -> Result<Self, StoreError> {
-        Self::open_in(Space::around(path), path)
+        Self::open_in(Space::without_reserve(path), path)
     }
 
     /// Opens the database, using `space` to track free disk space.
@@ -126,7 +126,7 @@ impl Disk {
     /// Fails like [`open`](Self::open).
     pub fn open_in(space: Space, path: &Path) -> Result<Self, StoreError> {
         Self::with(path, space, CACHE_BYTES, |builder| {
-            open_or_make(builder, path)
+            open_or_create(builder, path)
         })
     }
 
@@ -140,7 +140,7 @@ impl Disk {
         backend: impl StorageBackend,
         cache_bytes: usize,
     ) -> Result<Self, StoreError> {
-        Self::with(path, Space::around(path), cache_bytes, |builder| {
+        Self::with(path, Space::without_reserve(path), cache_bytes, |builder| {
             builder.create_with_backend(backend)
         })
     }
@@ -159,8 +159,8 @@ impl Disk {
         })?;
         let disk = Self {
             database: RwLock::new(Arc::new(CatchDropPanic::new(database))),
-            before: Mutex::default(),
-            exchange: Mutex::default(),
+            old_view: Mutex::default(),
+            replace_lock: Mutex::default(),
             space,
             health,
         };
@@ -193,19 +193,20 @@ impl Disk {
     /// # Errors
     ///
     /// Returns an error if the checkpoint is unreadable, is corrupt or has a newer format.
-    pub fn point(&self) -> Result<Checkpoint, StoreError> {
-        let Some(stored) = self.read_meta(POINT)? else {
+    pub fn checkpoint(&self) -> Result<Checkpoint, StoreError> {
+        let Some(stored) = self.read_meta(CHECKPOINT)? else {
             return Ok(Checkpoint::default());
         };
-        let mut point = self.decode_point(&stored)?;
+        let mut checkpoint = self.decode_checkpoint(&stored)?;
         if let Some(stored) = self.read_meta(REGISTRY)? {
             let registry = Registry::decode(&stored);
-            point.registry = registry.ok_or_else(|| self.wrong_checksum("members and leases"))?;
+            checkpoint.registry =
+                registry.ok_or_else(|| self.wrong_checksum("members and leases"))?;
         }
-        Ok(point)
+        Ok(checkpoint)
     }
 
-    fn decode_point(&self, stored: &[u8]) -> Result<Checkpoint, StoreError> {
+    fn decode_checkpoint(&self, stored: &[u8]) -> Result<Checkpoint, StoreError> {
         match Checkpoint::format(stored) {
             Some(found) if found > FORMAT => Err(StoreError::NewerFormat {
                 path: self.health.path.clone(),
@@ -245,7 +246,7 @@ impl Disk {
     }
 
     /// Returns a view of the current contents, or of the old contents while an
-    /// [exchange](Self::exchange) is in progress.
+    /// [exchange](Self::begin_replace) is in progress.
     ///
     /// # Errors
     ///
@@ -262,9 +263,9 @@ impl Disk {
 
     fn view_with(&self, health: Arc<Health>) -> Result<DiskView, StoreError> {
         let database = self.database();
-        let before = self.before.lock();
-        let open = || match &*before {
-            Some(before) => Ok(before.open_table(RECORDS)?),
+        let old_view = self.old_view.lock();
+        let open = || match &*old_view {
+            Some(old_view) => Ok(old_view.open_table(RECORDS)?),
             None => Ok(database.begin_read()?.open_table(RECORDS)?),
         };
         let records = health.attempt("read", open)?;
@@ -275,25 +276,25 @@ impl Disk {
         })
     }
 
-    /// Durably commits a write that replaces all records, together with `point`. Because the commit
+    /// Durably commits a write that replaces all records, together with `checkpoint`. Because the commit
     /// can be slow, readers are not blocked. They continue to see the old records until the
     /// returned guard is dropped. Other writes wait until the guard is dropped.
     ///
     /// # Errors
     ///
     /// On an I/O error, returns the error and leaves the file unchanged.
-    pub fn exchange(
+    pub fn begin_replace(
         &self,
         write: DiskWrite,
-        point: &Checkpoint,
+        checkpoint: &Checkpoint,
     ) -> Result<ReplaceGuard<'_>, StoreError> {
-        let _turn = self.exchange.lock();
+        let _lock = self.replace_lock.lock();
         let database = self.database();
-        let before = self.health.attempt("read", || Ok(database.begin_read()?))?;
-        *self.before.lock() = Some(CatchDropPanic::new(before));
-        let exchange = ReplaceGuard { disk: self, _turn };
-        write.commit(point)?;
-        Ok(exchange)
+        let old_view = self.health.attempt("read", || Ok(database.begin_read()?))?;
+        *self.old_view.lock() = Some(CatchDropPanic::new(old_view));
+        let guard = ReplaceGuard { disk: self, _lock };
+        write.commit(checkpoint)?;
+        Ok(guard)
     }
 
     /// Begins a write transaction, first waiting for the current write transaction, if any, to
@@ -308,7 +309,7 @@ impl Disk {
             let write = self.write_to(&database)?;
             // The file may have been replaced while this call was waiting.
             if Arc::ptr_eq(&database, &self.database()) {
-                drop(self.exchange.lock());
+                drop(self.replace_lock.lock());
                 return Ok(write);
             }
         }
@@ -426,7 +427,7 @@ impl DiskView {
         })?;
         Ok(Records {
             range,
-            newest: Revision::default(),
+            last: Revision::default(),
             sum: Sum::default(),
             health: &self.health,
         })
@@ -436,14 +437,14 @@ impl DiskView {
 /// The iterator returned by [`DiskView::records`]. It yields no records after an error.
 pub struct Records<'a> {
     range: Range<'a, (i64, u32), &'static [u8]>,
-    newest: Revision,
+    last: Revision,
     sum: Sum,
     health: &'a Health,
 }
 
 impl Records<'_> {
     /// Returns the checksum of the records read so far.
-    pub fn seen(&self) -> Sum {
+    pub fn checksum(&self) -> Sum {
         self.sum
     }
 
@@ -466,11 +467,11 @@ impl Records<'_> {
         let record = record.ok_or_else(|| wrong_checksum(self.health, revision))?;
         // When redb rewrites a corrupt page, the new page gets a valid checksum, so also check the
         // order of the records.
-        if revision <= self.newest {
+        if revision <= self.last {
             let text = format!("the record of revision {revision} is out of order");
             return Err(self.health.corrupt(text));
         }
-        self.newest = revision;
+        self.last = revision;
         Ok(Some((revision, record)))
     }
 }
@@ -565,7 +566,7 @@ impl DiskWrite {
     ///
     /// Returns an error if a record is missing or the write fails.
     pub fn remove(&self, revisions: &[Revision]) -> Result<(), StoreError> {
-        let lost = self.change(|transaction| {
+        let not_found = self.change(|transaction| {
             let mut table = transaction.open_table(RECORDS)?;
             let mut sum = self.sum.get();
             for revision in revisions {
@@ -577,19 +578,19 @@ impl DiskWrite {
             self.sum.set(sum);
             Ok(None)
         })?;
-        lost.map_or(Ok(()), |revision| Err(missing(&self.health, revision)))
+        not_found.map_or(Ok(()), |revision| Err(missing(&self.health, revision)))
     }
 
-    /// Durably commits the changes together with the new checkpoint `point`.
+    /// Durably commits the changes together with the new checkpoint `checkpoint`.
     ///
     /// # Errors
     ///
     /// On an I/O error, returns the error and leaves the file unchanged.
-    pub fn commit(self, point: &Checkpoint) -> Result<(), StoreError> {
+    pub fn commit(self, checkpoint: &Checkpoint) -> Result<(), StoreError> {
         self.change(|transaction| {
             let mut meta = transaction.open_table(META)?;
-            meta.insert(POINT, &point.encode()[..])?;
-            meta.insert(REGISTRY, &point.registry.encode()[..])?;
+            meta.insert(CHECKPOINT, &checkpoint.encode()[..])?;
+            meta.insert(REGISTRY, &checkpoint.registry.encode()[..])?;
             Ok(())
         })?;
         self.finish()

@@ -92,7 +92,7 @@ pub enum StoreError {
     },
     /// The file is corrupt.
     #[error(
-        "the store {path} is corrupt: {what}; if the other members form a majority, \
+        "the store {path} is corrupt: {reason}; if the other members form a majority, \
          self-healing repairs the store, or you can remove this member, move its data directory \
          aside and add the member again; otherwise, keep all data directories and recover the \
          cluster or restore a backup (`recover --salvage` keeps the intact records)"
@@ -101,7 +101,7 @@ pub enum StoreError {
         /// The file.
         path: PathBuf,
         /// A description of the corruption.
-        what: String,
+        reason: String,
     },
     /// The file was written by a newer version.
     #[error(
@@ -135,9 +135,9 @@ pub enum StoreError {
     },
 }
 
-fn remedy(refused: &redb::Error) -> &'static str {
-    match refused {
-        redb::Error::Io(refused) => data_dir::remedy(refused),
+fn remedy(error: &redb::Error) -> &'static str {
+    match error {
+        redb::Error::Io(error) => data_dir::remedy(error),
         _ => "check the disk",
     }
 }
@@ -157,21 +157,21 @@ pub enum ShrinkError {
 impl StoreError {
     /// Describes the corruption without any hint, or returns `None` for other errors.
     pub fn corruption(&self) -> Option<String> {
-        let Self::Corrupt { path, what } = self else {
+        let Self::Corrupt { path, reason } = self else {
             return None;
         };
-        Some(format!("the store {} is corrupt: {what}", path.display()))
+        Some(format!("the store {} is corrupt: {reason}", path.display()))
     }
 
     /// Converts a redb error for the store at `path`.
     pub(super) fn of(path: &Path, action: &'static str, error: redb::Error) -> Self {
         let path = path.to_owned();
-        let what = match error {
+        let reason = match error {
             redb::Error::DatabaseAlreadyOpen => return Self::InUse { path },
             // redb reports a truncated file, or one that is not a database, as an I/O error of this
             // kind.
-            redb::Error::Io(error) if is_about_content(&error) => error.to_string(),
-            redb::Error::Corrupted(what) => what,
+            redb::Error::Io(error) if is_content_error(&error) => error.to_string(),
+            redb::Error::Corrupted(reason) => reason,
             // The tables are created together with the file and their types never change, so these
             // errors indicate corruption.
             redb::Error::TableDoesNotExist(_)
@@ -192,12 +192,12 @@ impl StoreError {
         };
         Self::Corrupt {
             path,
-            what: format!("invalid file contents ({what})"),
+            reason: format!("invalid file contents ({reason})"),
         }
     }
 }
 
-fn is_about_content(error: &io::Error) -> bool {
+fn is_content_error(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, UnexpectedEof};
     matches!(error.kind(), InvalidData | UnexpectedEof)
 }

@@ -6,11 +6,11 @@ use littleraft_api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 
 use super::Reader;
 use super::budget::{Budget, LIMITS};
-use super::check::{keys_of_kept_values, put_cost, txn_cost};
+use super::check::{ignore_value_keys, put_cost, txn_cost};
 use super::checkpoint::NEVER_COMPACTED;
 use super::error::Rejection;
 use super::index::KeyRange;
-use super::range::{limit, passes, wanted};
+use super::range::{keys_to_select, limit, matches_filters};
 use super::record::HEADER_BYTES;
 use crate::command::command::Kind;
 
@@ -24,17 +24,17 @@ impl Reader {
             key: &request.key,
             end: &request.range_end,
         };
-        let _turn = self.shared.turn(&[range]);
+        let _permit = self.shared.scan_permit(&[range]);
         let state = self.shared.read();
         let revision = match request.revision {
             ..=0 => state.committed.revision,
             requested => requested,
         };
         let keys = state.index.range(range, revision);
-        let selected = keys.filter(|(_, version)| passes(request, version));
+        let selected = keys.filter(|(_, version)| matches_filters(request, version));
         let mut sum = 0;
         let mut largest = 0;
-        for (key, version) in selected.take(wanted(request)) {
+        for (key, version) in selected.take(keys_to_select(request)) {
             let bytes = if request.keys_only {
                 (HEADER_BYTES + key.len()) as u64
             } else {
@@ -82,11 +82,11 @@ impl Reader {
             Kind::Txn(request) => txn_cost(request),
             _ => 0,
         };
-        let kept = keys_of_kept_values(command).into_iter().filter_map(|key| {
+        let retained = ignore_value_keys(command).into_iter().filter_map(|key| {
             let state = self.shared.read();
             Some(u64::from(state.index.at(key, state.revision)?.bytes))
         });
-        sent + kept.sum::<u64>()
+        sent + retained.sum::<u64>()
     }
 
     fn estimate_branches(&self, request: &TxnRequest, budget: &Budget) -> Result<u64, Rejection> {
@@ -115,9 +115,9 @@ impl Reader {
         budget: &Budget,
     ) -> Result<u64, Rejection> {
         let range = KeyRange::new(&request.key, &request.range_end);
-        let turn = self.shared.turn(&[range]);
-        budget.walk(&self.shared.read().index, range, NEVER_COMPACTED)?;
-        drop(turn);
+        let permit = self.shared.scan_permit(&[range]);
+        budget.charge_scan(&self.shared.read().index, range, NEVER_COMPACTED)?;
+        drop(permit);
         Ok(self.estimate_size(request))
     }
 }

@@ -14,12 +14,12 @@ use super::state::State;
 
 /// The maximum size of a batch of events, including previous values. Only a batch with a single
 /// revision may be larger.
-const PAGE_BYTES: usize = 32 << 10;
+const BATCH_BYTES: usize = 32 << 10;
 /// The maximum number of records scanned per batch, whether or not they match.
-const PAGE_RECORDS: usize = 10_000;
+const BATCH_RECORDS: usize = 10_000;
 
 /// The maximum number of keys and versions looked up in the index per batch.
-const LOOKED_UP_MAX: i64 = 1000;
+const LOOKUP_MAX: i64 = 1000;
 /// The maximum number of keys and versions that are read inline, without moving to a blocking
 /// thread.
 const SHORT_MAX: i64 = 100;
@@ -67,7 +67,7 @@ impl EventFilter {
         }
     }
 
-    fn has(&self, record: &Record) -> bool {
+    fn matches(&self, record: &Record) -> bool {
         let is_kind = if record.is_tombstone() {
             self.deletions
         } else {
@@ -85,9 +85,9 @@ pub struct Events {
     pub events: Vec<Event>,
     /// The last revision scanned. If no revision was scanned, this is one less than the requested
     /// start revision.
-    pub upto: i64,
+    pub up_to: i64,
     /// The size of the next revision if it was omitted for exceeding the batch size, otherwise 0.
-    pub left_out_bytes: usize,
+    pub omitted_bytes: usize,
 }
 
 /// A record that matches a filter.
@@ -118,14 +118,14 @@ impl MatchedRecord {
 impl Reader {
     /// Subscribes to the latest committed revision.
     pub fn revisions(&self) -> watch::Receiver<i64> {
-        self.shared.newest.subscribe()
+        self.shared.latest_revision.subscribe()
     }
 
     /// Returns whether the next events are cheap enough to read inline, which is the case if there
     /// are few events or they are in memory. On a busy host, moving to a blocking thread takes far
     /// longer than such a read, and a client with hundreds of watches would incur that overhead for
     /// every watch.
-    pub fn is_short(&self, wanted: &EventFilter, from: i64) -> bool {
+    pub fn is_short(&self, filter: &EventFilter, from: i64) -> bool {
         let state = self.shared.read();
         let bytes = |found: &[Version]| {
             found
@@ -133,8 +133,9 @@ impl Reader {
                 .map(|version| version.bytes as usize)
                 .sum::<usize>()
         };
-        let few = |found: Vec<Version>| bytes(&found) <= PAGE_BYTES;
-        state.durable.revision < from || look_up(&state, wanted, from, SHORT_MAX).is_some_and(few)
+        let is_small = |found: Vec<Version>| bytes(&found) <= BATCH_BYTES;
+        state.durable.revision < from
+            || look_up(&state, filter, from, SHORT_MAX).is_some_and(is_small)
     }
 
     /// Reads the next batch of events, starting at revision `from`. If the first revision alone
@@ -145,39 +146,39 @@ impl Reader {
     /// Returns an error if `from` has been compacted or the store is corrupt.
     pub fn events(
         &self,
-        wanted: &EventFilter,
+        filter: &EventFilter,
         from: i64,
         may_be_large: bool,
     ) -> Result<Events, Rejection> {
-        let (mut written, upto) = self.written(wanted, from)?;
-        let view = if wanted.prev_kv {
+        let (mut written, up_to) = self.written(filter, from)?;
+        let view = if filter.prev_kv {
             self.find_previous(&mut written)?
         } else {
             None
         };
-        let (count, bytes) = fitting(&written);
-        let is_left_out = bytes > PAGE_BYTES && !may_be_large;
-        let rest = written.split_off(if is_left_out { 0 } else { count });
+        let (count, bytes) = batch_size(&written);
+        let is_omitted = bytes > BATCH_BYTES && !may_be_large;
+        let rest = written.split_off(if is_omitted { 0 } else { count });
         let events = written.into_iter().map(|entry| entry.event(view.as_ref()));
         Ok(Events {
             events: events.collect::<Result<_, _>>()?,
-            upto: rest.first().map_or(upto, |entry| entry.revision.main - 1),
-            left_out_bytes: if is_left_out { bytes } else { 0 },
+            up_to: rest.first().map_or(up_to, |entry| entry.revision.main - 1),
+            omitted_bytes: if is_omitted { bytes } else { 0 },
         })
     }
 
     /// Returns roughly one batch of matching records, and the last revision scanned.
     fn written(
         &self,
-        wanted: &EventFilter,
+        filter: &EventFilter,
         from: i64,
     ) -> Result<(Vec<MatchedRecord>, i64), Rejection> {
         let state = self.shared.read();
         if from < state.committed.compacted {
             return Err(Rejection::Compacted);
         }
-        let upto = state.committed.revision;
-        if let Some(versions) = look_up(&state, wanted, from, LOOKED_UP_MAX) {
+        let up_to = state.committed.revision;
+        if let Some(versions) = look_up(&state, filter, from, LOOKUP_MAX) {
             let in_memory = |version: &Version| {
                 let record = state.recent(version.revision())?;
                 Some(Ok((version.revision(), record.clone())))
@@ -186,7 +187,7 @@ impl Reader {
             // not cause a thousand reads of the file.
             if let Some(records) = versions.iter().map(in_memory).collect::<Option<Vec<_>>>() {
                 drop(state);
-                return Ok(page(wanted, records.into_iter(), upto)?);
+                return Ok(collect_batch(filter, records.into_iter(), up_to)?);
             }
             let found = versions
                 .into_iter()
@@ -195,23 +196,23 @@ impl Reader {
             let view = self.shared.disk.view()?;
             drop(state);
             let records = found.into_iter().map(|found| found.record(&view));
-            return Ok(page(wanted, records, upto)?);
+            return Ok(collect_batch(filter, records, up_to)?);
         }
         if from <= state.durable.revision {
-            let upto = state.durable.revision;
+            let up_to = state.durable.revision;
             let view = self.shared.disk.view()?;
             drop(state);
-            return Ok(page(
-                wanted,
+            return Ok(collect_batch(
+                filter,
                 view.records_from(Revision { main: from, sub: 0 })?,
-                upto,
+                up_to,
             )?);
         }
         let first = state
             .recent
             .partition_point(|(revision, _)| revision.main < from);
         let records = state.recent.range(first..).cloned().map(Ok);
-        Ok(page(wanted, records, upto)?)
+        Ok(collect_batch(filter, records, up_to)?)
     }
 
     /// Looks up the previous version of each written key, skipping versions that have been
@@ -227,42 +228,42 @@ impl Reader {
             let version = version.filter(|_| before >= state.committed.compacted);
             entry.previous = version.map(|version| SelectedVersion::new(&state, version));
         }
-        let is_any = written.iter().any(|entry| entry.previous.is_some());
-        is_any.then(|| self.shared.disk.view()).transpose()
+        let has_previous = written.iter().any(|entry| entry.previous.is_some());
+        has_previous.then(|| self.shared.disk.view()).transpose()
     }
 }
 
 /// Looks up the committed versions of the watched keys in the index. Returns `None` if there are
 /// too many. With the index, a watch on a few keys does not have to scan the writes to all other
 /// keys.
-fn look_up(state: &State, wanted: &EventFilter, from: i64, max_count: i64) -> Option<Vec<Version>> {
-    let upto = state.committed.revision;
+fn look_up(state: &State, filter: &EventFilter, from: i64, max_count: i64) -> Option<Vec<Version>> {
+    let up_to = state.committed.revision;
     // If only a few revisions were written, scanning those revisions is faster than an index
     // lookup.
-    let max_count = usize::try_from(max_count.min(upto - from + 2)).ok()?;
-    state.index.written(wanted.range(), from, upto, max_count)
+    let max_count = usize::try_from(max_count.min(up_to - from + 2)).ok()?;
+    state.index.written(filter.range(), from, up_to, max_count)
 }
 
-/// Returns the matching records up to revision `upto`, and the last revision scanned.
-fn page(
-    wanted: &EventFilter,
+/// Returns the matching records up to revision `up_to`, and the last revision scanned.
+fn collect_batch(
+    filter: &EventFilter,
     records: impl Iterator<Item = Result<(Revision, Record), StoreError>>,
-    upto: i64,
+    up_to: i64,
 ) -> Result<(Vec<MatchedRecord>, i64), StoreError> {
     let mut found = Vec::new();
     let mut bytes = 0;
     let mut last = 0;
     for (count, record) in records.enumerate() {
         let (revision, record) = record?;
-        let is_full = bytes > PAGE_BYTES || count > PAGE_RECORDS;
-        if revision.main > upto {
+        let is_full = bytes > BATCH_BYTES || count > BATCH_RECORDS;
+        if revision.main > up_to {
             break;
         }
         if is_full && revision.main > last {
             return Ok((found, last));
         }
         last = revision.main;
-        if wanted.has(&record) {
+        if filter.matches(&record) {
             bytes += record.bytes();
             found.push(MatchedRecord {
                 revision,
@@ -271,17 +272,18 @@ fn page(
             });
         }
     }
-    Ok((found, upto))
+    Ok((found, up_to))
 }
 
 /// Returns the number and total size of the records that fit in one batch. The first revision is
 /// always included.
-fn fitting(written: &[MatchedRecord]) -> (usize, usize) {
+fn batch_size(written: &[MatchedRecord]) -> (usize, usize) {
     let mut count = 0;
     let mut bytes = 0;
-    for revision in written.chunk_by(|one, next| one.revision.main == next.revision.main) {
+    for revision in written.chunk_by(|previous, next| previous.revision.main == next.revision.main)
+    {
         let more = revision.iter().map(MatchedRecord::bytes).sum::<usize>();
-        if count > 0 && bytes + more > PAGE_BYTES {
+        if count > 0 && bytes + more > BATCH_BYTES {
             break;
         }
         count += revision.len();

@@ -75,10 +75,10 @@ pub fn apply(
     };
     let result = execution.command(command);
     match result {
-        Ok(answer) => {
+        Ok(response) => {
             execution.finish(start);
             let Execution { selected, view, .. } = execution;
-            Ok(PendingResponse::new(answer, selected, view.into_inner()))
+            Ok(PendingResponse::new(response, selected, view.into_inner()))
         }
         Err(rejection) => {
             state.undo(start);
@@ -108,7 +108,7 @@ impl Execution<'_> {
                 check::put(&request)?;
                 // The order of these checks determines which error the client receives.
                 self.check_lease(&request)?;
-                self.check_kept(&request)?;
+                self.check_key_exists(&request)?;
                 Ok(CommandResponse::Put(self.put(request)?))
             }
             Kind::DeleteRange(request) => {
@@ -125,8 +125,8 @@ impl Execution<'_> {
                 self.checkpoint(&checkpoints.leases);
                 Ok(CommandResponse::CheckpointLeases)
             }
-            Kind::ExpireLease(ended) => {
-                self.expire(ended)?;
+            Kind::ExpireLease(request) => {
+                self.expire(request)?;
                 Ok(CommandResponse::ExpireLease)
             }
             Kind::EnableAuth(_)
@@ -167,8 +167,8 @@ impl Execution<'_> {
         for (revision, record) in self.state.recent.range(first..) {
             stored.clear();
             record.encode(*revision, &mut stored);
-            self.state.history = crc32c::crc32c_append(self.state.history, &stored);
-            self.state.leases.note(record);
+            self.state.digest = crc32c::crc32c_append(self.state.digest, &stored);
+            self.state.leases.track(record);
         }
         self.state.revision = start.main;
     }
@@ -196,7 +196,7 @@ impl Execution<'_> {
             view: &self.view,
             horizon: Horizon {
                 revision: self.revision(),
-                nameable: self.state.revision,
+                max_requestable: self.state.revision,
                 compacted: self.state.compacted,
             },
             budget: &self.budget,
@@ -209,9 +209,9 @@ impl Execution<'_> {
     }
 
     /// Checks that the key exists if the put preserves its value or lease.
-    fn check_kept(&self, request: &PutRequest) -> Result<(), Rejection> {
-        let keeps = request.ignore_value || request.ignore_lease;
-        if keeps
+    fn check_key_exists(&self, request: &PutRequest) -> Result<(), Rejection> {
+        let needs_existing = request.ignore_value || request.ignore_lease;
+        if needs_existing
             && self
                 .state
                 .index
@@ -237,22 +237,22 @@ impl Execution<'_> {
         } else {
             None
         };
-        let kept = |ignored: bool| {
+        let existing = |ignored: bool| {
             if ignored {
                 previous.as_ref().ok_or(Rejection::KeyNotFound).map(Some)
             } else {
                 Ok(None)
             }
         };
-        let value_kept = kept(request.ignore_value)?;
-        let lease_kept = kept(request.ignore_lease)?;
-        let newest = self.state.index.at(&request.key, self.next.main);
+        let old_value = existing(request.ignore_value)?;
+        let old_lease = existing(request.ignore_lease)?;
+        let latest = self.state.index.at(&request.key, self.next.main);
         let record = Record {
             key: request.key,
-            value: value_kept.map_or(request.value, |kv| kv.value.clone()),
-            create: newest.map_or(self.next.main, |newest| newest.create),
-            version: newest.map_or(1, |newest| newest.version + 1),
-            lease: lease_kept.map_or(request.lease, |kv| kv.lease),
+            value: old_value.map_or(request.value, |kv| kv.value.clone()),
+            create: latest.map_or(self.next.main, |latest| latest.create),
+            version: latest.map_or(1, |latest| latest.version + 1),
+            lease: old_lease.map_or(request.lease, |kv| kv.lease),
         };
         self.write(record);
         Ok(PutResponse {
@@ -323,7 +323,7 @@ impl Execution<'_> {
         self.state.revision = raised;
         self.state.compacted = raised;
         Arc::make_mut(&mut self.state.auth).invalidate_tokens();
-        self.state.history = crc32c::crc32c_append(self.state.history, &raised.to_le_bytes());
+        self.state.digest = crc32c::crc32c_append(self.state.digest, &raised.to_le_bytes());
         Ok(())
     }
 
@@ -350,7 +350,7 @@ impl Execution<'_> {
             match step {
                 Step::Put(request) => {
                     self.check_lease(request)?;
-                    self.check_kept(request)?;
+                    self.check_key_exists(request)?;
                 }
                 Step::Range(request) => {
                     self.request_view().horizon.resolve(request.revision)?;

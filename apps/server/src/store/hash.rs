@@ -69,19 +69,19 @@ impl Reader {
         &self,
         choose: impl FnOnce(&State) -> Result<(Vec<Revision>, T), Rejection>,
     ) -> Result<(u32, T), Rejection> {
-        let turn = self.shared.turn(&[ALL]);
+        let permit = self.shared.scan_permit(&[ALL]);
         let state = self.shared.read();
-        let (mut chosen, said) = choose(&state)?;
+        let (mut revisions, extra) = choose(&state)?;
         // The view is opened under the lock, so it contains every record that is not in memory.
         let view = self.shared.disk.view()?;
         let recent = state.recent.clone();
         drop(state);
-        drop(turn);
-        chosen.sort_unstable();
+        drop(permit);
+        revisions.sort_unstable();
         // The seed gives an empty store a nonzero checksum.
         let mut hash = crc32c::crc32c(b"key");
         let mut stored = Vec::new();
-        for revision in chosen {
+        for revision in revisions {
             stored.clear();
             match recent.binary_search_by_key(&revision, |(written, _)| *written) {
                 Ok(at) => recent[at].1.encode(revision, &mut stored),
@@ -89,6 +89,6 @@ impl Reader {
             }
             hash = crc32c::crc32c_append(hash, &stored);
         }
-        Ok((hash, said))
+        Ok((hash, extra))
     }
 }

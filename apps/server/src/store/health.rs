@@ -83,9 +83,9 @@ impl Health {
     }
 
     /// Records that the file is corrupt and returns the error.
-    pub fn corrupt(&self, what: String) -> StoreError {
+    pub fn corrupt(&self, reason: String) -> StoreError {
         let path = self.path.clone();
-        self.fail(StoreError::Corrupt { path, what })
+        self.fail(StoreError::Corrupt { path, reason })
     }
 
     /// Runs a redb operation and marks the store as failed on any error. No error is recoverable,
@@ -120,9 +120,9 @@ impl Health {
 pub struct CatchDropPanic<T>(Option<T>);
 
 impl<T> CatchDropPanic<T> {
-    /// Wraps `part`.
-    pub fn new(part: T) -> Self {
-        Self(Some(part))
+    /// Wraps `value`.
+    pub fn new(value: T) -> Self {
+        Self(Some(value))
     }
 
     /// Returns the wrapped object.
@@ -153,8 +153,8 @@ impl<T> DerefMut for CatchDropPanic<T> {
 
 impl<T> Drop for CatchDropPanic<T> {
     fn drop(&mut self) {
-        let part = self.0.take();
+        let value = self.0.take();
         // If the panic interrupted redb's cleanup, the file is checked on the next start.
-        let _ = catch_unwind(AssertUnwindSafe(move || drop(part)));
+        let _ = catch_unwind(AssertUnwindSafe(move || drop(value)));
     }
 }

@@ -89,13 +89,13 @@ impl<'a> KeyRange<'a> {
     /// Returns the bounds for a map lookup, or `None` if the range is empty. `BTreeMap::range`
     /// panics if the start is after the end.
     fn bounds(self) -> Option<(Bound<&'a [u8]>, Bound<&'a [u8]>)> {
-        let upto = match self.end {
+        let up_to = match self.end {
             [] => Bound::Included(self.key),
             [0] => Bound::Unbounded,
             end if end <= self.key => return None,
             end => Bound::Excluded(end),
         };
-        Some((Bound::Included(self.key), upto))
+        Some((Bound::Included(self.key), up_to))
     }
 }
 
@@ -128,8 +128,8 @@ impl Index {
             Some(versions) => versions,
             None => self.keys.entry(key.into()).or_default(),
         };
-        let newest = versions.back();
-        assert!(newest.is_none_or(|newest| newest.revision() < version.revision()));
+        let latest = versions.back();
+        assert!(latest.is_none_or(|latest| latest.revision() < version.revision()));
         if versions.is_empty() {
             // Most keys have only one version.
             versions.reserve_exact(1);
@@ -191,11 +191,11 @@ impl Index {
     /// removed the key while others have not, so counting the key would give different results on
     /// different replicas.
     pub fn count(&self, range: KeyRange<'_>, compacted: i64, max_count: u64) -> u64 {
-        let counts = |versions: &Versions| {
-            let newest = versions.back();
-            newest.is_some_and(|version| !version.is_tombstone() || version.main > compacted)
+        let is_counted = |versions: &Versions| {
+            let latest = versions.back();
+            latest.is_some_and(|version| !version.is_tombstone() || version.main > compacted)
         };
-        let counted = self.all(range).filter(|(_, versions)| counts(versions));
+        let counted = self.all(range).filter(|(_, versions)| is_counted(versions));
         counted
             .take(usize::try_from(max_count).unwrap_or(usize::MAX))
             .count() as u64
@@ -207,20 +207,20 @@ impl Index {
         found.into_iter().flatten()
     }
 
-    /// Returns the versions in a range written from revision `from` through `upto`, oldest first.
+    /// Returns the versions in a range written from revision `from` through `up_to`, oldest first.
     /// Returns `None` if that involves more than `max_count` keys and versions.
     pub fn written(
         &self,
         range: KeyRange<'_>,
         from: i64,
-        upto: i64,
+        up_to: i64,
         max_count: usize,
     ) -> Option<Vec<Version>> {
         let mut found = Vec::new();
         let mut count = 0;
         for (_, versions) in self.all(range) {
-            let end = known_at(versions, upto);
-            let first = known_at(versions, from - 1).min(end);
+            let end = count_up_to(versions, up_to);
+            let first = count_up_to(versions, from - 1).min(end);
             count += 1 + end - first;
             if count > max_count {
                 return None;
@@ -231,11 +231,11 @@ impl Index {
         Some(found)
     }
 
-    /// Returns the versions visible to reads from revision `from` through `upto`, in key order.
-    pub fn visible(&self, from: i64, upto: i64) -> impl Iterator<Item = Revision> {
+    /// Returns the versions visible to reads from revision `from` through `up_to`, in key order.
+    pub fn visible(&self, from: i64, up_to: i64) -> impl Iterator<Item = Revision> {
         self.keys.values().flat_map(move |versions| {
-            let seen = versions.range(obsolete(versions, from)..known_at(versions, upto));
-            seen.map(Version::revision)
+            let visible = versions.range(obsolete(versions, from)..count_up_to(versions, up_to));
+            visible.map(Version::revision)
         })
     }
 
@@ -289,36 +289,36 @@ fn add(
 ) {
     let before = first_obsolete(versions);
     versions.push_back(version);
-    let now = first_obsolete(versions);
-    if let Some(first) = now.filter(|_| now != before) {
+    let after = first_obsolete(versions);
+    if let Some(first) = after.filter(|_| after != before) {
         obsolete.insert((first, key.into()));
     }
 }
 
 fn is_live(versions: &Versions) -> bool {
-    versions.back().is_some_and(|newest| !newest.is_tombstone())
+    versions.back().is_some_and(|latest| !latest.is_tombstone())
 }
 
 fn version_at(versions: &Versions, revision: i64) -> Option<Version> {
     // Fast path: nearly every read is for the latest version.
-    let newest = versions.back()?;
-    let version = if newest.main <= revision {
-        newest
+    let latest = versions.back()?;
+    let version = if latest.main <= revision {
+        latest
     } else {
-        versions.get(known_at(versions, revision).checked_sub(1)?)?
+        versions.get(count_up_to(versions, revision).checked_sub(1)?)?
     };
     (!version.is_tombstone()).then_some(*version)
 }
 
-fn known_at(versions: &Versions, revision: i64) -> usize {
+fn count_up_to(versions: &Versions, revision: i64) -> usize {
     versions.partition_point(|version| version.main <= revision)
 }
 
 /// Returns how many versions a compaction at `revision` makes obsolete.
 fn obsolete(versions: &Versions, revision: i64) -> usize {
-    let known = known_at(versions, revision);
-    match known.checked_sub(1).map(|newest| versions[newest]) {
-        Some(newest) if newest.is_tombstone() && newest.main < revision => known,
+    let known = count_up_to(versions, revision);
+    match known.checked_sub(1).map(|latest| versions[latest]) {
+        Some(latest) if latest.is_tombstone() && latest.main < revision => known,
         Some(_) => known - 1,
         None => 0,
     }
@@ -326,10 +326,10 @@ fn obsolete(versions: &Versions, revision: i64) -> usize {
 
 /// Returns the first revision at which a compaction makes a version obsolete.
 fn first_obsolete(versions: &Versions) -> Option<i64> {
-    let is_followed = versions.get(1).map(|second| second.main);
+    let superseded_at = versions.get(1).map(|second| second.main);
     let oldest = versions.front().filter(|oldest| oldest.is_tombstone());
-    let is_forgotten = oldest.map(|oldest| oldest.main + 1);
-    is_followed.into_iter().chain(is_forgotten).min()
+    let tombstone_obsolete_at = oldest.map(|oldest| oldest.main + 1);
+    superseded_at.into_iter().chain(tombstone_obsolete_at).min()
 }
 
 #[cfg(test)]
@@ -432,14 +432,14 @@ mod tests {
             index.push(&key.to_le_bytes(), version(key, 1));
         }
         for round in 1..=10 {
-            let newest = 10_000 * (round + 1);
-            for main in newest - WRITES as i64 + 1..=newest {
+            let latest = 10_000 * (round + 1);
+            for main in latest - WRITES as i64 + 1..=latest {
                 index.push(b"busy", version(main, main));
             }
             let mut dropped = 0;
             // The budget covers one key visit and the dropped versions.
-            let cleaned = index.compact(newest, 1 + WRITES, |_| dropped += 1);
-            assert_eq!(cleaned, newest);
+            let cleaned = index.compact(latest, 1 + WRITES, |_| dropped += 1);
+            assert_eq!(cleaned, latest);
             assert_eq!(dropped, if round == 1 { WRITES - 1 } else { WRITES });
         }
     }

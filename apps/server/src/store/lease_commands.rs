@@ -64,10 +64,10 @@ impl Execution<'_> {
     }
 
     /// Revokes an expired lease if it still exists.
-    pub(super) fn expire(&mut self, ended: ExpireLease) -> Result<(), Rejection> {
-        let lease = self.state.leases.all().get(&ended.id);
-        if lease.is_some_and(|lease| lease.granted == ended.granted) {
-            self.revoke(ended.id).map(drop)
+    pub(super) fn expire(&mut self, request: ExpireLease) -> Result<(), Rejection> {
+        let lease = self.state.leases.all().get(&request.id);
+        if lease.is_some_and(|lease| lease.granted == request.granted) {
+            self.revoke(request.id).map(drop)
         } else {
             Ok(())
         }
@@ -83,8 +83,8 @@ impl Execution<'_> {
     /// Mixes `numbers` into the store's digest.
     fn mix_into_digest(&mut self, numbers: &[i64]) {
         for number in numbers {
-            let history = self.state.history;
-            self.state.history = crc32c::crc32c_append(history, &number.to_le_bytes());
+            let digest = self.state.digest;
+            self.state.digest = crc32c::crc32c_append(digest, &number.to_le_bytes());
         }
     }
 }

@@ -28,12 +28,12 @@ pub struct LeaseQuery {
     pub ids: Vec<i64>,
     /// Whether to renew the leases to their full TTL.
     #[prost(bool, tag = "2")]
-    pub keeps_alive: bool,
+    pub renew: bool,
 }
 
 /// The leader's response.
 #[derive(Clone, PartialEq, Message)]
-pub struct LeaseAnswer {
+pub struct LeaseQueryResponse {
     /// One entry per lease, in query order.
     #[prost(message, repeated, tag = "1")]
     pub times: Vec<LeaseTime>,
@@ -47,7 +47,7 @@ pub struct LeaseTime {
     pub granted: i64,
     /// The remaining TTL in seconds.
     #[prost(int64, tag = "2")]
-    pub left: i64,
+    pub remaining: i64,
     /// Whether the lease's expiry or a checkpoint has been proposed but the outcome is still
     /// unknown. If so, the caller must retry the query.
     #[prost(bool, tag = "3")]
@@ -59,15 +59,15 @@ pub struct LeaseTime {
 
 /// Lease deadlines, in nanoseconds since the Unix epoch.
 ///
-/// Invariant: `in_order` has one item for each entry of `ends` that is not in `ending`.
+/// Invariant: `by_deadline` has one item for each entry of `deadlines` that is not in `expiring`.
 #[derive(Debug, Default)]
 pub struct Deadlines {
     /// The term in which this replica, as leader, last reset all leases.
     term: u64,
-    ends: BTreeMap<i64, u64>,
-    in_order: BTreeSet<(u64, i64)>,
+    deadlines: BTreeMap<i64, u64>,
+    by_deadline: BTreeSet<(u64, i64)>,
     /// The leases whose expiry has been proposed.
-    ending: BTreeSet<i64>,
+    expiring: BTreeSet<i64>,
     /// The leases for which a checkpoint has been proposed.
     pub(super) checkpointing: BTreeSet<i64>,
 }
@@ -80,39 +80,43 @@ impl Deadlines {
 
     fn set(&mut self, id: i64, seconds: i64, now: u64) {
         self.remove(id);
-        let end = now.saturating_add((seconds as u64).saturating_mul(SECOND));
-        self.ends.insert(id, end);
-        self.in_order.insert((end, id));
+        let deadline = now.saturating_add((seconds as u64).saturating_mul(SECOND));
+        self.deadlines.insert(id, deadline);
+        self.by_deadline.insert((deadline, id));
     }
 
     /// Removes a lease.
     pub fn remove(&mut self, id: i64) {
-        self.ending.remove(&id);
-        if let Some(end) = self.ends.remove(&id) {
-            self.in_order.remove(&(end, id));
+        self.expiring.remove(&id);
+        if let Some(deadline) = self.deadlines.remove(&id) {
+            self.by_deadline.remove(&(deadline, id));
         }
     }
 
     /// Returns the earliest deadline among the leases whose expiry has not been proposed.
     pub fn first(&self) -> Option<u64> {
-        self.in_order.first().map(|(end, _)| *end)
+        self.by_deadline.first().map(|(deadline, _)| *deadline)
     }
 
     /// Returns all lease IDs, earliest deadline first.
     pub fn lease_ids(&self) -> Vec<i64> {
-        let mut ids: Vec<_> = self.ends.iter().map(|(id, end)| (*end, *id)).collect();
+        let mut ids: Vec<_> = self
+            .deadlines
+            .iter()
+            .map(|(id, deadline)| (*deadline, *id))
+            .collect();
         ids.sort_unstable();
         ids.into_iter().map(|(_, id)| id).collect()
     }
 
     /// Resets all leases to their checkpoint or full TTL if `term` is a new leadership term.
-    pub fn lead<'a>(&mut self, term: u64, now: u64, all: impl Iterator<Item = &'a Lease>) {
+    pub fn lead<'a>(&mut self, term: u64, now: u64, leases: impl Iterator<Item = &'a Lease>) {
         if term > self.term {
             *self = Self {
                 term,
                 ..Self::default()
             };
-            all.for_each(|lease| self.set(lease.id, replicated_ttl(lease), now));
+            leases.for_each(|lease| self.set(lease.id, replicated_ttl(lease), now));
         }
     }
 
@@ -121,11 +125,11 @@ impl Deadlines {
     fn take_ended(&mut self, time: u64, max_count: usize) -> Vec<i64> {
         let mut ids = Vec::new();
         while ids.len() < max_count
-            && let Some((end, id)) = self.in_order.first().copied()
-            && end <= time
+            && let Some((deadline, id)) = self.by_deadline.first().copied()
+            && deadline <= time
         {
-            self.in_order.remove(&(end, id));
-            self.ending.insert(id);
+            self.by_deadline.remove(&(deadline, id));
+            self.expiring.insert(id);
             ids.push(id);
         }
         ids
@@ -133,17 +137,17 @@ impl Deadlines {
 
     /// Reschedules a lease whose proposed expiry will never be applied.
     fn reschedule(&mut self, id: i64) {
-        if self.ending.remove(&id) {
-            self.in_order.insert((self.ends[&id], id));
+        if self.expiring.remove(&id) {
+            self.by_deadline.insert((self.deadlines[&id], id));
         }
     }
 
     fn time(&self, lease: &Lease, now: u64) -> LeaseTime {
-        let end = self.ends.get(&lease.id).copied().unwrap_or(now);
+        let deadline = self.deadlines.get(&lease.id).copied().unwrap_or(now);
         LeaseTime {
             granted: lease.ttl,
-            left: (end.saturating_sub(now) / SECOND) as i64,
-            is_pending: self.ending.contains(&lease.id) || self.checkpointing.contains(&lease.id),
+            remaining: (deadline.saturating_sub(now) / SECOND) as i64,
+            is_pending: self.expiring.contains(&lease.id) || self.checkpointing.contains(&lease.id),
             checkpointed: (lease.remaining > 0).then_some(*lease),
         }
     }
@@ -172,14 +176,14 @@ impl Store {
             let Some(lease) = leases.all().get(id).copied() else {
                 return LeaseTime::default();
             };
-            let time = leases.ends.time(&lease, query.time);
-            if request.keeps_alive && !leases.ends.ending.contains(id) {
-                leases.ends.begin(&lease, query.time);
+            let time = leases.deadlines.time(&lease, query.time);
+            if request.renew && !leases.deadlines.expiring.contains(id) {
+                leases.deadlines.begin(&lease, query.time);
             }
             time
         });
         let times = times.collect();
-        LeaseAnswer { times }.encode_to_vec().into()
+        LeaseQueryResponse { times }.encode_to_vec().into()
     }
 }
 
@@ -192,14 +196,14 @@ impl Reader {
 
     /// Returns the earliest lease deadline. Meaningful only on the leader.
     pub fn next_lease_end(&self) -> Option<u64> {
-        self.shared.read().leases.ends.first()
+        self.shared.read().leases.deadlines.first()
     }
 
     /// Takes up to `max_count` leases whose deadline is at or before `time`, so that their expiry
     /// can be proposed. These leases cannot be renewed until the outcome of the proposal is known.
     pub fn take_ended_leases(&self, time: u64, max_count: usize) -> Vec<Lease> {
         let leases = &mut self.shared.write().leases;
-        let ids = leases.ends.take_ended(time, max_count).into_iter();
+        let ids = leases.deadlines.take_ended(time, max_count).into_iter();
         ids.filter_map(|id| leases.all().get(&id).copied())
             .collect()
     }
@@ -209,8 +213,8 @@ impl Reader {
     pub fn take_checkpoints(&self, time: u64, seconds: i64, max_count: usize) -> Vec<Lease> {
         let leases = &mut self.shared.write().leases;
         let due = leases.all().values().filter_map(|lease| {
-            let time = (lease.ttl > seconds).then(|| leases.ends.time(lease, time))?;
-            let remaining = time.left + 1;
+            let time = (lease.ttl > seconds).then(|| leases.deadlines.time(lease, time))?;
+            let remaining = time.remaining + 1;
             let is_due = !time.is_pending && replicated_ttl(lease) - remaining >= seconds;
             is_due.then_some(Lease {
                 remaining,
@@ -218,13 +222,13 @@ impl Reader {
             })
         });
         let due = Vec::from_iter(due.take(max_count));
-        (leases.ends.checkpointing).extend(due.iter().map(|lease| lease.id));
+        (leases.deadlines.checkpointing).extend(due.iter().map(|lease| lease.id));
         due
     }
 
     /// Cancels checkpoints that will never be applied.
     pub fn cancel_checkpoints(&self, checkpoints: &[Lease]) {
-        let pending = &mut self.shared.write().leases.ends.checkpointing;
+        let pending = &mut self.shared.write().leases.deadlines.checkpointing;
         for lease in checkpoints {
             pending.remove(&lease.id);
         }
@@ -232,6 +236,6 @@ impl Reader {
 
     /// Reschedules a lease whose proposed expiry will never be applied.
     pub fn reschedule_lease(&self, id: i64) {
-        self.shared.write().leases.ends.reschedule(id);
+        self.shared.write().leases.deadlines.reschedule(id);
     }
 }

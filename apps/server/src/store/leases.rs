@@ -18,26 +18,26 @@ const LEASE_BYTES: u64 = 400;
 
 /// The leases and their keys.
 ///
-/// Invariant: `ends` contains every lease, and `keys` and `bound` are inverses of each other.
+/// Invariant: `deadlines` contains every lease, and `keys` and `lease_by_key` are inverses of each other.
 #[derive(Debug, Default)]
 pub struct Leases {
     all: OrdMap<i64, Lease>,
     /// The lease deadlines as known to this replica.
-    pub(super) ends: Deadlines,
+    pub(super) deadlines: Deadlines,
     /// The keys attached to each lease. Leases without keys are omitted.
     keys: BTreeMap<i64, BTreeSet<Bytes>>,
     /// The lease of each attached key.
-    bound: HashMap<Bytes, i64>,
+    lease_by_key: HashMap<Bytes, i64>,
 }
 
 impl Leases {
     /// Creates the table from existing leases. Their keys are added later with
-    /// [`note`](Self::note).
+    /// [`track`](Self::track).
     pub fn new(all: OrdMap<i64, Lease>) -> Self {
-        let mut ends = Deadlines::default();
-        all.values().for_each(|lease| ends.begin(lease, 0));
+        let mut deadlines = Deadlines::default();
+        all.values().for_each(|lease| deadlines.begin(lease, 0));
         Self {
-            ends,
+            deadlines,
             all,
             ..Self::default()
         }
@@ -72,7 +72,7 @@ impl Leases {
 
     /// Restarts all leases if `term` is a new leadership term.
     pub fn lead(&mut self, term: u64, now: u64) {
-        self.ends.lead(term, now, self.all.values());
+        self.deadlines.lead(term, now, self.all.values());
     }
 
     /// Returns the keys of a lease, in order.
@@ -82,13 +82,13 @@ impl Leases {
 
     /// Adds a lease whose TTL starts at `now`.
     pub fn add(&mut self, lease: Lease, now: u64) {
-        self.ends.begin(&lease, now);
+        self.deadlines.begin(&lease, now);
         self.all.insert(lease.id, lease);
     }
 
     /// Stores the remaining TTL of `checkpoint`, if its lease still exists.
     pub fn checkpoint(&mut self, checkpoint: &Lease) {
-        self.ends.checkpointing.remove(&checkpoint.id);
+        self.deadlines.checkpointing.remove(&checkpoint.id);
         let lease = self.all.get_mut(&checkpoint.id);
         if let Some(lease) = lease.filter(|lease| lease.granted == checkpoint.granted) {
             lease.remaining = checkpoint.remaining.clamp(0, lease.ttl);
@@ -96,19 +96,19 @@ impl Leases {
     }
 
     /// Removes a lease. Its keys stay attached until their deletion is passed to
-    /// [`note`](Self::note).
+    /// [`track`](Self::track).
     pub fn remove(&mut self, id: i64) {
-        self.ends.remove(id);
+        self.deadlines.remove(id);
         self.all.remove(&id);
     }
 
     /// Updates the lease attachment of a written key. A deletion, or a write without a lease,
     /// detaches the key.
-    pub fn note(&mut self, record: &Record) {
+    pub fn track(&mut self, record: &Record) {
         let before = match record.lease {
-            0 if self.bound.is_empty() => None,
-            0 => self.bound.remove(&record.key),
-            lease => self.bound.insert(record.key.clone(), lease),
+            0 if self.lease_by_key.is_empty() => None,
+            0 => self.lease_by_key.remove(&record.key),
+            lease => self.lease_by_key.insert(record.key.clone(), lease),
         };
         if before == Some(record.lease) {
             return;
@@ -139,8 +139,8 @@ impl Reader {
 
     /// Returns all lease IDs, ordered by this replica's view of their deadlines.
     pub fn leases(&self) -> Vec<i64> {
-        let _turn = self.shared.turn_for_leases();
-        self.shared.read().leases.ends.lease_ids()
+        let _permit = self.shared.lease_scan_permit();
+        self.shared.read().leases.deadlines.lease_ids()
     }
 
     /// Subscribes to the earliest lease deadline as of the latest commit. Renewed leases may expire

@@ -61,7 +61,7 @@ impl RequestView<'_> {
     }
 
     fn read(&self, version: &Version) -> Result<KeyValue, Rejection> {
-        self.budget.keep(1)?;
+        self.budget.charge_keys(1)?;
         self.budget.read(version)?;
         let record = self.state.record(version.revision(), self.view.open()?)?;
         Ok(record.into_key_value(version.revision()))
@@ -70,7 +70,7 @@ impl RequestView<'_> {
     /// Charges the budget for scanning a range.
     pub fn visit(&self, range: KeyRange<'_>) -> Result<(), Rejection> {
         self.budget
-            .walk(&self.state.index, range, self.horizon.compacted)
+            .charge_scan(&self.state.index, range, self.horizon.compacted)
     }
 
     /// Selects the keys of a range.
@@ -80,7 +80,7 @@ impl RequestView<'_> {
             end: &request.range_end,
         })?;
         let selection = Selection::new(self.state, request, self.horizon)?;
-        self.budget.keep(selection.len())?;
+        self.budget.charge_keys(selection.len())?;
         Ok(selection)
     }
 

@@ -21,7 +21,7 @@ const FLUSH_BYTES: usize = 16 << 20;
 const RECENT_BYTES_MAX: usize = 128 << 20;
 /// The ratio of the file size to the maximum size of redb's free page bitmap, which is written with
 /// each commit.
-const PAGES_PART: u64 = 4096;
+const FILE_SIZE_DIVISOR: u64 = 4096;
 /// The polling interval while a write is waiting for disk space.
 const SPACE_INTERVAL: Duration = Duration::from_millis(100);
 /// The polling interval while there is nothing to write.
@@ -41,7 +41,7 @@ pub struct Maintenance {
 /// Requests to the maintenance thread.
 #[derive(Default)]
 pub struct Signal {
-    orders: Mutex<PendingWork>,
+    pending: Mutex<PendingWork>,
     changed: Condvar,
 }
 
@@ -56,56 +56,56 @@ struct PendingWork {
     stop: bool,
     rounds: u64,
     /// Whether the thread has exited.
-    ended: bool,
+    has_exited: bool,
 }
 
 impl Signal {
-    /// Waits for work, or returns immediately if `is_more` is set. Returns `Some(false)` if the
+    /// Waits for work, or returns immediately if `has_more` is set. Returns `Some(false)` if the
     /// thread must stop, and `None` after an idle timeout.
-    fn wait(&self, is_more: bool) -> Option<bool> {
-        let mut orders = self.orders.lock();
-        if !is_more {
-            let idle = |orders: &mut PendingWork| !orders.dirty && !orders.stop;
+    fn wait(&self, has_more: bool) -> Option<bool> {
+        let mut pending = self.pending.lock();
+        if !has_more {
+            let idle = |pending: &mut PendingWork| !pending.dirty && !pending.stop;
             self.changed
-                .wait_while_for(&mut orders, idle, IDLE_INTERVAL);
-            if idle(&mut orders) {
+                .wait_while_for(&mut pending, idle, IDLE_INTERVAL);
+            if idle(&mut pending) {
                 return None;
             }
         }
-        if !is_more && !orders.urgent && !orders.stop {
-            let idle = |orders: &mut PendingWork| !orders.urgent && !orders.stop;
+        if !has_more && !pending.urgent && !pending.stop {
+            let idle = |pending: &mut PendingWork| !pending.urgent && !pending.stop;
             self.changed
-                .wait_while_for(&mut orders, idle, FLUSH_INTERVAL);
+                .wait_while_for(&mut pending, idle, FLUSH_INTERVAL);
         }
-        orders.dirty = false;
-        orders.urgent = false;
-        Some(!orders.stop)
+        pending.dirty = false;
+        pending.urgent = false;
+        Some(!pending.stop)
     }
 
-    /// Requests an immediate defragmentation. Drops `answer` if the thread has exited.
-    pub fn shrink(&self, answer: ShrinkReply) {
-        let mut orders = self.orders.lock();
-        if !orders.ended {
-            orders.shrink.push(answer);
-            (orders.dirty, orders.urgent) = (true, true);
+    /// Requests an immediate defragmentation. Drops `reply` if the thread has exited.
+    pub fn shrink(&self, reply: ShrinkReply) {
+        let mut pending = self.pending.lock();
+        if !pending.has_exited {
+            pending.shrink.push(reply);
+            (pending.dirty, pending.urgent) = (true, true);
             self.changed.notify_all();
         }
     }
 
     /// Takes the pending defragmentation requests.
     pub fn take_shrink_requests(&self) -> Vec<ShrinkReply> {
-        mem::take(&mut self.orders.lock().shrink)
+        mem::take(&mut self.pending.lock().shrink)
     }
 
     fn round_done(&self) {
-        self.orders.lock().rounds += 1;
+        self.pending.lock().rounds += 1;
         self.changed.notify_all();
     }
 
     fn end(&self) {
-        let mut orders = self.orders.lock();
-        orders.ended = true;
-        orders.shrink.clear();
+        let mut pending = self.pending.lock();
+        pending.has_exited = true;
+        pending.shrink.clear();
         self.changed.notify_all();
     }
 }
@@ -135,16 +135,17 @@ impl Maintenance {
     /// Notifies the thread of a commit. Blocks if too much data is unflushed.
     pub fn committed(&self, recent_bytes: usize, urgent: bool) {
         let signal = &self.shared.signal;
-        let mut orders = signal.orders.lock();
-        orders.urgent |= urgent || recent_bytes >= FLUSH_BYTES;
-        if !orders.dirty || orders.urgent {
-            orders.dirty = true;
+        let mut pending = signal.pending.lock();
+        pending.urgent |= urgent || recent_bytes >= FLUSH_BYTES;
+        if !pending.dirty || pending.urgent {
+            pending.dirty = true;
             signal.changed.notify_all();
         }
         if recent_bytes >= RECENT_BYTES_MAX {
-            let round = orders.rounds;
-            let waiting = |orders: &mut PendingWork| orders.rounds == round && !orders.ended;
-            signal.changed.wait_while(&mut orders, waiting);
+            let round = pending.rounds;
+            let waiting =
+                |pending: &mut PendingWork| pending.rounds == round && !pending.has_exited;
+            signal.changed.wait_while(&mut pending, waiting);
         }
     }
 }
@@ -152,7 +153,7 @@ impl Maintenance {
 impl Drop for Maintenance {
     fn drop(&mut self) {
         let signal = &self.shared.signal;
-        signal.orders.lock().stop = true;
+        signal.pending.lock().stop = true;
         signal.changed.notify_all();
         if let Some(thread) = self.thread.take() {
             // If the thread has panicked, there is nothing left to stop.
@@ -161,30 +162,30 @@ impl Drop for Maintenance {
     }
 }
 
-fn work(shared: &Shared, signal: &Signal, mut shrinking: Defragmenter) {
-    let mut continues = true;
-    let mut is_more = false;
-    while continues {
-        if !is_more {
+fn work(shared: &Shared, signal: &Signal, mut defragmenter: Defragmenter) {
+    let mut is_running = true;
+    let mut has_more = false;
+    while is_running {
+        if !has_more {
             shared.disk.space().maintain_reserve();
         }
-        match signal.wait(is_more) {
-            Some(more) => continues = more,
-            None if shrinking.is_due(shared) => {}
+        match signal.wait(has_more) {
+            Some(more) => is_running = more,
+            None if defragmenter.is_due(shared) => {}
             None => continue,
         }
         if !has_space(shared, signal) {
             break;
         }
-        let done = if shrinking.is_under_way() {
+        let done = if defragmenter.is_in_progress() {
             flush(shared).map(|()| false)
         } else {
             round(shared)
         };
         match done {
-            Ok(more) => is_more = more || shrinking.step(shared),
+            Ok(more) => has_more = more || defragmenter.step(shared),
             // The error has been recorded in `Health`, which stops the replica.
-            Err(_) => continues = false,
+            Err(_) => is_running = false,
         }
         signal.round_done();
         shared.rounds.send_replace(false);
@@ -200,15 +201,15 @@ fn work(shared: &Shared, signal: &Signal, mut shrinking: Defragmenter) {
 fn has_space(shared: &Shared, signal: &Signal) -> bool {
     loop {
         let records = shared.read().recent_bytes as u64 * SPACE_FACTOR;
-        let needed = records + shared.disk.file_bytes() / PAGES_PART + SPACE_BYTES_MIN;
+        let needed = records + shared.disk.file_bytes() / FILE_SIZE_DIVISOR + SPACE_BYTES_MIN;
         if shared.disk.space().has_for_write(needed) {
             return true;
         }
-        let mut orders = signal.orders.lock();
+        let mut pending = signal.pending.lock();
         signal
             .changed
-            .wait_while_for(&mut orders, |orders| !orders.stop, SPACE_INTERVAL);
-        if orders.stop {
+            .wait_while_for(&mut pending, |pending| !pending.stop, SPACE_INTERVAL);
+        if pending.stop {
             return false;
         }
     }
@@ -236,8 +237,8 @@ pub fn round(shared: &Shared) -> Result<bool, StoreError> {
 }
 
 pub fn flush(shared: &Shared) -> Result<(), StoreError> {
-    if let Some(point) = write_committed(shared)? {
-        shared.write().flushed(point);
+    if let Some(checkpoint) = write_committed(shared)? {
+        shared.write().flushed(checkpoint);
     }
     Ok(())
 }
@@ -248,23 +249,23 @@ pub fn write_committed(shared: &Shared) -> Result<Option<Checkpoint>, StoreError
     // Begin the write transaction before collecting the records, so that a restore cannot replace
     // the records between these two steps.
     let write = shared.disk.write()?;
-    let (records, point) = {
+    let (records, checkpoint) = {
         let state = shared.read();
         if state.durable == state.committed {
             return Ok(None);
         }
         // Write all committed records atomically, because the file must contain exactly the entries
         // up to its checkpoint.
-        let point = state.committed.clone();
+        let checkpoint = state.committed.clone();
         let committed = state
             .recent
             .iter()
-            .take_while(|(written, _)| written.main <= point.revision);
-        (committed.cloned().collect::<Vec<_>>(), point)
+            .take_while(|(written, _)| written.main <= checkpoint.revision);
+        (committed.cloned().collect::<Vec<_>>(), checkpoint)
     };
     write.insert(&records)?;
-    write.commit(&point)?;
-    Ok(Some(point))
+    write.commit(&checkpoint)?;
+    Ok(Some(checkpoint))
 }
 
 /// Removes a batch of obsolete versions and returns whether more remain.
@@ -295,16 +296,16 @@ mod tests {
     fn defragmentation_request_starts_immediately() {
         let signal = Signal::default();
         std::thread::scope(|scope| {
-            let mut orders = signal.orders.lock();
+            let mut pending = signal.pending.lock();
             scope.spawn(|| signal.shrink(tokio::sync::oneshot::channel().0));
-            while orders.shrink.is_empty() {
+            while pending.shrink.is_empty() {
                 let waited = signal
                     .changed
-                    .wait_for(&mut orders, Duration::from_secs(60));
+                    .wait_for(&mut pending, Duration::from_secs(60));
                 assert!(!waited.timed_out(), "the request should wake the thread");
             }
             // These flags end the two waits in `Signal::wait`.
-            assert!(orders.dirty && orders.urgent);
+            assert!(pending.dirty && pending.urgent);
         });
     }
 }

@@ -79,7 +79,7 @@ pub use hash::Hash;
 use health::Health;
 use index::KeyRange;
 pub use lease_commands::TTL_MAX;
-pub use lease_deadlines::{LeaseAnswer, LeaseQuery, LeaseTime};
+pub use lease_deadlines::{LeaseQuery, LeaseQueryResponse, LeaseTime};
 use lookup::{LazyView, RequestView, header};
 use maintenance::{Maintenance, Signal};
 pub use permissions::{AuthRejection, ROOT};
@@ -138,7 +138,7 @@ struct Shared {
     rounds: watch::Sender<bool>,
     long_scans: LongScans,
     /// The latest committed revision.
-    newest: watch::Sender<i64>,
+    latest_revision: watch::Sender<i64>,
     /// The earliest lease deadline.
     first_lease_end: watch::Sender<Option<u64>>,
     signal: Signal,
@@ -162,8 +162,8 @@ impl Shared {
     }
 
     /// Notifies subscribers of a commit.
-    fn announce(&self, revision: i64, first_lease_end: Option<u64>) {
-        replace(&self.newest, revision);
+    fn notify_commit(&self, revision: i64, first_lease_end: Option<u64>) {
+        replace(&self.latest_revision, revision);
         replace(&self.first_lease_end, first_lease_end);
     }
 }
@@ -234,15 +234,15 @@ impl Store {
         maintain: impl FnOnce(&Arc<Shared>) -> Maintenance,
     ) -> Result<Self, StoreError> {
         let state = State::load(&disk)?;
-        let newest = watch::Sender::new(state.committed.revision);
-        let first_lease_end = watch::Sender::new(state.leases.ends.first());
+        let latest_revision = watch::Sender::new(state.committed.revision);
+        let first_lease_end = watch::Sender::new(state.leases.deadlines.first());
         let state = RwLock::new(state);
         let shared = Arc::new(Shared {
             state,
             disk,
             rounds: watch::Sender::default(),
             long_scans: LongScans::default(),
-            newest,
+            latest_revision,
             first_lease_end,
             signal: Signal::default(),
         });
@@ -350,29 +350,29 @@ impl RawStateMachine for Store {
     }
 
     fn digest(&self) -> Option<u64> {
-        Some(self.shared().read().history.into())
+        Some(self.shared().read().digest.into())
     }
 }
 
 impl DurableStateMachine for Store {
-    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, up_to: LogId, library: &LibraryState) -> io::Result<()> {
         if let Some(staging) = &self.staging {
-            staging.remove_up_to(upto.index);
+            staging.remove_up_to(up_to.index);
         }
         if let Some(restored) = self.restored.take() {
-            return self.finish_restore(restored, upto, library);
+            return self.finish_restore(restored, up_to, library);
         }
         if let Some(failure) = self.shared().health().failure() {
             return Err(failure.clone().into());
         }
         let mut state = self.shared().write();
         let compacted = state.compacted > state.committed.compacted;
-        state.committed = state.point(upto, library);
+        state.committed = state.checkpoint(up_to, library);
         let recent_bytes = state.recent_bytes;
         let revision = state.revision;
-        let first_lease_end = state.leases.ends.first();
+        let first_lease_end = state.leases.deadlines.first();
         drop(state);
-        self.shared().announce(revision, first_lease_end);
+        self.shared().notify_commit(revision, first_lease_end);
         self.maintenance.committed(recent_bytes, compacted);
         Ok(())
     }
@@ -428,9 +428,9 @@ impl Reader {
         request: &RangeRequest,
         permit: impl Fn(&State) -> Result<(), Rejection>,
     ) -> Result<(Page, i64), Rejection> {
-        let turn = self
+        let queue_permit = self
             .shared
-            .turn(&[KeyRange::new(&request.key, &request.range_end)]);
+            .scan_permit(&[KeyRange::new(&request.key, &request.range_end)]);
         let state = self.shared.read();
         permit(&state)?;
         let horizon = Horizon::at(&state.committed);
@@ -439,7 +439,7 @@ impl Reader {
         // memory.
         let view = self.shared.disk.view()?;
         drop(state);
-        drop(turn);
+        drop(queue_permit);
         let page = selection.choose(&Budget::new(None))?.read(&view)?;
         Ok((page, horizon.revision))
     }
@@ -464,7 +464,7 @@ impl Reader {
         };
         let view = LazyView::new(&self.shared.disk);
         let budget = Budget::new(Some(LIMITS));
-        let turn = self.shared.turn(&scans::ranges(request));
+        let queue_permit = self.shared.scan_permit(&scans::ranges(request));
         let state = self.shared.read();
         permit(&state)?;
         let horizon = Horizon::at(&state.committed);
@@ -479,7 +479,7 @@ impl Reader {
         // that a long read does not block writes.
         let view = view.open()?;
         drop(state);
-        drop(turn);
+        drop(queue_permit);
         let mut responses = Vec::with_capacity(selected.len());
         for selection in selected {
             let page = selection.choose(&budget)?.read(view)?;
@@ -601,8 +601,8 @@ impl Reader {
     /// Defragments the file without blocking reads or writes. Returns `None` if the store is
     /// closed.
     pub async fn shrink(&self) -> Option<Result<(), ShrinkError>> {
-        let (answer, answered) = oneshot::channel();
-        self.shared.signal.shrink(answer);
-        answered.await.ok()
+        let (sender, receiver) = oneshot::channel();
+        self.shared.signal.shrink(sender);
+        receiver.await.ok()
     }
 }

@@ -143,8 +143,8 @@ impl Permissions<'_> {
     fn covers(&self, except: Type, key: &Bytes, range_end: &Bytes) -> Result<(), Rejection> {
         // An empty range requires permission on its start key. Otherwise, any user could fill the
         // log with requests for empty ranges.
-        let wanted = Some(span(key, range_end)).filter(|range| !range.is_empty());
-        self.check_coverage(except, wanted.unwrap_or_else(|| one_key(key)), |_| true)
+        let requested = Some(span(key, range_end)).filter(|range| !range.is_empty());
+        self.check_coverage(except, requested.unwrap_or_else(|| one_key(key)), |_| true)
     }
 
     /// Checks that the permissions, ignoring those of type `except`, cover all keys of a lease.
@@ -155,37 +155,37 @@ impl Permissions<'_> {
         self.check_coverage(except, all, |gap| state.leases.has_key_in(id, gap))
     }
 
-    /// Fails if the permissions, ignoring those of type `except`, leave a gap in `wanted` for which
-    /// `matters` returns `true`.
+    /// Fails if the permissions, ignoring those of type `except`, leave a gap in `requested` for which
+    /// `is_required` returns `true`.
     fn check_coverage(
         &self,
         except: Type,
-        wanted: Range<Edge>,
-        matters: impl Fn(Range<&Edge>) -> bool,
+        requested: Range<Edge>,
+        is_required: impl Fn(Range<&Edge>) -> bool,
     ) -> Result<(), Rejection> {
         let Self::Some(permissions) = self else {
             return Ok(());
         };
         // A permission of an unknown type allows nothing.
-        let counts = |permission: &&&Permission| {
+        let applies = |permission: &&&Permission| {
             Type::try_from(permission.perm_type).is_ok_and(|kind| kind != except)
         };
-        let permissions = permissions.iter().filter(counts);
+        let permissions = permissions.iter().filter(applies);
         let mut spans: Vec<_> = permissions
             .map(|permission| span(&permission.key, &permission.range_end))
             .collect();
         spans.sort_by(|a, b| a.start.cmp(&b.start));
-        let mut covered = &wanted.start;
+        let mut covered = &requested.start;
         for span in &spans {
-            if span.end <= *covered || span.start >= wanted.end {
+            if span.end <= *covered || span.start >= requested.end {
                 continue;
             }
-            if span.start > *covered && matters(covered..&span.start) {
+            if span.start > *covered && is_required(covered..&span.start) {
                 return Err(AuthRejection::Denied.into());
             }
             covered = &span.end;
         }
-        if *covered < wanted.end && matters(covered..&wanted.end) {
+        if *covered < requested.end && is_required(covered..&requested.end) {
             Err(AuthRejection::Denied.into())
         } else {
             Ok(())
@@ -229,10 +229,10 @@ impl Permissions<'_> {
     }
 
     fn put(&self, state: &State, request: &PutRequest) -> Result<(), Rejection> {
-        let one = Bytes::new();
-        self.write(&request.key, &one)?;
+        let no_range_end = Bytes::new();
+        self.write(&request.key, &no_range_end)?;
         if request.prev_kv {
-            self.read(&request.key, &one)?;
+            self.read(&request.key, &no_range_end)?;
         }
         // Attaching a key to a lease requires write access to the lease's other keys, because
         // revoking the lease deletes all of its keys.
@@ -326,7 +326,7 @@ impl Reader {
     ///
     /// Returns an error unless the caller may read the keys of all leases.
     pub fn permit_all_leases(&self, caller: &Caller) -> Result<(), Rejection> {
-        let _turn = self.shared.turn_for_leases();
+        let _permit = self.shared.lease_scan_permit();
         let state = self.shared.read();
         let effective_permissions = state.auth.effective_permissions(caller)?;
         let mut leases = state.leases.all().keys();

@@ -21,25 +21,25 @@ pub struct Horizon {
     pub revision: i64,
     /// The latest revision that a request may specify. Within a write transaction, it is less than
     /// `revision`.
-    pub nameable: i64,
+    pub max_requestable: i64,
     /// The oldest revision that can still be read.
     pub compacted: i64,
 }
 
 impl Horizon {
-    /// Returns the revisions visible at `point`.
-    pub fn at(point: &Checkpoint) -> Self {
+    /// Returns the revisions visible at `checkpoint`.
+    pub fn at(checkpoint: &Checkpoint) -> Self {
         Self {
-            revision: point.revision,
-            nameable: point.revision,
-            compacted: point.compacted,
+            revision: checkpoint.revision,
+            max_requestable: checkpoint.revision,
+            compacted: checkpoint.compacted,
         }
     }
 
     /// Returns the revision to read for the requested revision `requested`. A value below 1 means
     /// the latest revision.
     pub fn resolve(self, requested: i64) -> Result<i64, Rejection> {
-        if requested > self.nameable {
+        if requested > self.max_requestable {
             return Err(Rejection::FutureRevision);
         }
         let revision = if requested <= 0 {
@@ -108,7 +108,7 @@ impl Selection {
             key: &request.key,
             end: &request.range_end,
         };
-        let wanted = wanted(request);
+        let max_count = keys_to_select(request);
         let mut selection = Self {
             request: request.clone(),
             found: Vec::new(),
@@ -118,7 +118,7 @@ impl Selection {
         let needs_value = !request.keys_only || selection.is_by_value();
         for (key, version) in state.index.range(range, revision) {
             selection.count += 1;
-            if selection.found.len() < wanted && passes(request, &version) {
+            if selection.found.len() < max_count && matches_filters(request, &version) {
                 selection.found.push(if needs_value {
                     SelectedVersion::new(state, version)
                 } else {
@@ -141,7 +141,7 @@ impl Selection {
     /// Returns an error if the budget is exceeded.
     pub fn choose(mut self, budget: &Budget) -> Result<Self, Rejection> {
         if !self.is_by_value() {
-            self.cut();
+            self.sort_and_truncate();
         }
         let mut found = self.found.iter();
         found.try_for_each(|found| budget.read(&found.version))?;
@@ -176,23 +176,23 @@ impl Selection {
     /// total size may far exceed the size of the response. To bound memory use, the number of
     /// entries held at any time is at most about twice the limit.
     fn sort_by_value_and_limit(&mut self, view: &DiskView) -> Result<(), StoreError> {
-        let kept_max = limit(&self.request).saturating_mul(2);
+        let buffered_max = limit(&self.request).saturating_mul(2);
         let all = std::mem::take(&mut self.found);
         let count = all.len();
         for mut found in all {
             found.record = Some(found.take_record(view)?.into());
             self.found.push(found);
-            if self.found.len() > kept_max {
-                self.cut();
+            if self.found.len() > buffered_max {
+                self.sort_and_truncate();
             }
         }
-        self.cut();
+        self.sort_and_truncate();
         self.more = count > self.found.len();
         Ok(())
     }
 
     /// Sorts the keys and applies the limit.
-    fn cut(&mut self) {
+    fn sort_and_truncate(&mut self) {
         self.sort();
         let limit = limit(&self.request);
         self.more = !self.request.count_only && self.found.len() > limit;
@@ -288,7 +288,7 @@ pub fn limit(request: &RangeRequest) -> usize {
 /// Returns how many keys to select. The limit can be applied during selection only if the response
 /// is in key order. One extra key is selected to detect whether the range has more keys than the
 /// limit.
-pub fn wanted(request: &RangeRequest) -> usize {
+pub fn keys_to_select(request: &RangeRequest) -> usize {
     if request.count_only {
         return 0;
     }
@@ -302,7 +302,7 @@ pub fn wanted(request: &RangeRequest) -> usize {
 }
 
 /// Returns whether a version passes the request's filters.
-pub fn passes(request: &RangeRequest, version: &Version) -> bool {
+pub fn matches_filters(request: &RangeRequest, version: &Version) -> bool {
     let within =
         |value: i64, min: i64, max: i64| (min == 0 || value >= min) && (max == 0 || value <= max);
     within(

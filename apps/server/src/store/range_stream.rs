@@ -19,11 +19,11 @@ pub const CHUNK_BYTES: usize = 256 << 10;
 pub struct RangeStream {
     reader: Reader,
     /// The store's revision when the stream was opened.
-    newest: i64,
+    revision: i64,
     /// The request for the remaining keys, pinned to a revision.
     rest: RangeRequest,
     /// The number of keys that may still be returned.
-    left: usize,
+    remaining: usize,
     /// The number of keys that were returned.
     count: i64,
 }
@@ -57,8 +57,8 @@ impl Reader {
         let horizon = Horizon::at(&state.committed);
         Ok(RangeStream {
             reader: self.clone(),
-            newest: horizon.revision,
-            left: if request.count_only {
+            revision: horizon.revision,
+            remaining: if request.count_only {
                 0
             } else {
                 limit(&request)
@@ -75,7 +75,7 @@ impl Reader {
 impl RangeStream {
     /// Returns the store's revision when the stream was opened.
     pub fn revision(&self) -> i64 {
-        self.newest
+        self.revision
     }
 
     /// Returns whether the remaining range is expensive to read.
@@ -95,12 +95,12 @@ impl RangeStream {
             let kv = found.key_value(self.rest.keys_only, &selected.view)?;
             chunk.kvs.push(kv);
         }
-        self.left -= chunk.kvs.len();
+        self.remaining -= chunk.kvs.len();
         self.count += chunk.kvs.len() as i64;
         match selected.next {
-            Some(next) if self.left > 0 => self.rest.key = next,
+            Some(next) if self.remaining > 0 => self.rest.key = next,
             next => {
-                chunk.header = header(self.newest);
+                chunk.header = header(self.revision);
                 chunk.more = next.is_some() && !self.rest.count_only;
                 chunk.count = self.count + selected.not_returned;
             }
@@ -113,7 +113,7 @@ impl RangeStream {
             key: &self.rest.key,
             end: &self.rest.range_end,
         };
-        let _turn = self.reader.shared.turn(&[range]);
+        let _permit = self.reader.shared.scan_permit(&[range]);
         let state = self.reader.shared.read();
         let revision = Horizon::at(&state.committed).resolve(self.rest.revision)?;
         let mut keys = state.index.range(range, revision);
@@ -123,19 +123,19 @@ impl RangeStream {
             let Some((key, version)) = keys.next() else {
                 break None;
             };
-            if found.len() == self.left || bytes >= CHUNK_BYTES {
+            if found.len() == self.remaining || bytes >= CHUNK_BYTES {
                 break Some(Bytes::copy_from_slice(key));
             }
-            let one = if self.rest.keys_only {
+            let selected = if self.rest.keys_only {
                 SelectedVersion::without_value(key, version)
             } else {
                 SelectedVersion::new(&state, version)
             };
-            bytes += one.bytes();
-            found.push(one);
+            bytes += selected.bytes();
+            found.push(selected);
         };
         let not_returned = match next {
-            Some(_) if found.len() == self.left => 1 + keys.count() as i64,
+            Some(_) if found.len() == self.remaining => 1 + keys.count() as i64,
             _ => 0,
         };
         Ok(ChunkKeys {

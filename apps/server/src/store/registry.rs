@@ -66,13 +66,13 @@ mod tests {
 
     #[test]
     fn round_trips_and_detects_any_bit_flip() {
-        let one = |id: u64| MemberAttributes {
+        let member = |id: u64| MemberAttributes {
             id,
             name: format!("m{id}"),
             client_urls: vec![format!("http://127.0.0.1:{id}")],
             ..MemberAttributes::default()
         };
-        let members: Attributes = [(1, one(1)), (7, one(7))].into();
+        let members: Attributes = [(1, member(1)), (7, member(7))].into();
         let id = -5;
         let ttl = 60;
         let registry = Registry {

@@ -27,7 +27,7 @@ pub(super) enum PendingRestore {
 
 impl Store {
     /// Replaces the store's contents with `records`, which must be ordered oldest first, and the
-    /// metadata in `point`. Like [`restore`](littleraft::raw::RawStateMachine::restore), it takes
+    /// metadata in `checkpoint`. Like [`restore`](littleraft::raw::RawStateMachine::restore), it takes
     /// effect at the next commit.
     ///
     /// # Errors
@@ -35,14 +35,14 @@ impl Store {
     /// Returns an error if a record cannot be read or the file cannot be written.
     pub fn replace(
         &mut self,
-        point: Checkpoint,
+        checkpoint: Checkpoint,
         records: impl Iterator<Item = io::Result<(Revision, Record)>>,
     ) -> io::Result<()> {
         // Only one write transaction can be open at a time.
         self.restored = None;
         let write = self.shared().disk.write()?;
         write.clear()?;
-        let state = fill(point, records, |portion| Ok(write.insert(portion)?))?;
+        let state = fill(checkpoint, records, |chunk| Ok(write.insert(chunk)?))?;
         self.restored = Some(PendingRestore::Written((write, state).into()));
         Ok(())
     }
@@ -58,9 +58,9 @@ impl Store {
             self.restored = Some(PendingRestore::Staged(file.into()));
             return Ok(());
         }
-        let mut whole = head.chain(snapshot);
-        let reader = SnapshotReader::begin(&mut whole)?;
-        self.replace(reader.point().clone(), reader)
+        let mut stream = head.chain(snapshot);
+        let reader = SnapshotReader::begin(&mut stream)?;
+        self.replace(reader.checkpoint().clone(), reader)
     }
 
     /// Commits a restored snapshot. Readers see either the old state with the old records, or the
@@ -68,45 +68,45 @@ impl Store {
     pub(super) fn finish_restore(
         &self,
         restored: PendingRestore,
-        upto: LogId,
+        up_to: LogId,
         library: &LibraryState,
     ) -> io::Result<()> {
         let disk = &self.shared().disk;
         match restored {
             PendingRestore::Written(written) => {
                 let (write, mut state) = *written;
-                let exchange = disk.exchange(write, state.place_at(upto, library))?;
+                let guard = disk.begin_replace(write, state.place_at(up_to, library))?;
                 self.switch_to(state, || {
-                    drop(exchange);
+                    drop(guard);
                     Ok(())
                 })
             }
             PendingRestore::Staged(mut file) => {
-                let point = file.state.place_at(upto, library);
-                file.disk.write()?.commit(point)?;
+                let checkpoint = file.state.place_at(up_to, library);
+                file.disk.write()?.commit(checkpoint)?;
                 // Block the maintenance thread from writing to the old file.
-                let _held = disk.write()?;
+                let _write_lock = disk.write()?;
                 self.switch_to(file.state, || Ok(disk.replace(&file.disk, &file.path)?))
             }
         }
     }
 
-    /// Atomically switches readers to a new state. `show_records` makes the matching records
+    /// Atomically switches readers to a new state. `publish_records` makes the matching records
     /// visible.
     fn switch_to(
         &self,
         state: State,
-        show_records: impl FnOnce() -> io::Result<()>,
+        publish_records: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
         let revision = state.revision;
-        let first_lease_end = state.leases.ends.first();
+        let first_lease_end = state.leases.deadlines.first();
         let mut current = self.shared().write();
-        show_records()?;
-        let former = mem::replace(&mut *current, state);
+        publish_records()?;
+        let previous = mem::replace(&mut *current, state);
         drop(current);
         // Dropping the old state is slow, so do it outside the lock.
-        drop(former);
-        self.shared().announce(revision, first_lease_end);
+        drop(previous);
+        self.shared().notify_commit(revision, first_lease_end);
         Ok(())
     }
 }

@@ -12,7 +12,7 @@ pub struct Salvage {
     disk: Disk,
     intact: Sum,
     /// The position and the revision of the store.
-    pub point: Checkpoint,
+    pub checkpoint: Checkpoint,
     /// The corrupt records, oldest first.
     pub corrupt: Vec<CorruptRecord>,
 }
@@ -31,7 +31,7 @@ impl Salvage {
             return Err(disk.health().corrupt("records are missing".into()));
         }
         Ok(Self {
-            point: disk.point()?,
+            checkpoint: disk.checkpoint()?,
             disk,
             intact,
             corrupt,

@@ -10,7 +10,7 @@ use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{RangeRequest, TxnRequest};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::check::keys_of_kept_values;
+use super::check::ignore_value_keys;
 use super::checkpoint::NEVER_COMPACTED;
 use super::index::KeyRange;
 use super::{Reader, Shared};
@@ -38,7 +38,7 @@ impl LongScans {
         self.write_has_waited.store(true, Ordering::Relaxed);
     }
 
-    fn turn(&self) -> ScanPermit<'_> {
+    fn scan_permit(&self) -> ScanPermit<'_> {
         let mut not_before = self.not_before.lock();
         if let Some(time) = not_before.take() {
             std::thread::sleep(time.saturating_duration_since(Instant::now()));
@@ -70,14 +70,15 @@ impl Drop for ScanPermit<'_> {
 
 impl Shared {
     /// Waits for a scan permit if these ranges contain enough keys to require a long scan.
-    pub(super) fn turn(&self, ranges: &[KeyRange<'_>]) -> Option<ScanPermit<'_>> {
+    pub(super) fn scan_permit(&self, ranges: &[KeyRange<'_>]) -> Option<ScanPermit<'_>> {
         let is_long = self.has_at_least_keys(ranges, LONG_READ_KEYS);
-        is_long.then(|| self.long_scans.turn())
+        is_long.then(|| self.long_scans.scan_permit())
     }
 
     /// Waits for a scan permit if there are enough leases to require a long scan.
-    pub(super) fn turn_for_leases(&self) -> Option<ScanPermit<'_>> {
-        self.has_many_leases().then(|| self.long_scans.turn())
+    pub(super) fn lease_scan_permit(&self) -> Option<ScanPermit<'_>> {
+        self.has_many_leases()
+            .then(|| self.long_scans.scan_permit())
     }
 
     fn has_many_leases(&self) -> bool {
@@ -87,15 +88,15 @@ impl Shared {
     /// Returns whether these ranges contain at least `keys` keys in total. At most `keys` keys are
     /// visited.
     fn has_at_least_keys(&self, ranges: &[KeyRange<'_>], keys: u64) -> bool {
-        let mut left = keys;
+        let mut remaining = keys;
         for range in ranges {
-            let own = if range.end.is_empty() {
+            let count = if range.end.is_empty() {
                 1
             } else {
-                self.read().index.count(*range, NEVER_COMPACTED, left)
+                self.read().index.count(*range, NEVER_COMPACTED, remaining)
             };
-            left = left.saturating_sub(own + SEARCH_KEYS);
-            if left == 0 {
+            remaining = remaining.saturating_sub(count + SEARCH_KEYS);
+            if remaining == 0 {
                 return true;
             }
         }
@@ -128,7 +129,7 @@ impl Reader {
     /// Returns whether a command may be expensive to apply. Even a small command may have to copy
     /// megabytes of existing values if it sets `ignore_value`.
     pub fn is_long_command(&self, command: &Kind) -> bool {
-        if !keys_of_kept_values(command).is_empty() {
+        if !ignore_value_keys(command).is_empty() {
             return true;
         }
         let ranges = match command {
@@ -174,15 +175,15 @@ mod tests {
 
     #[test]
     fn scan_that_blocked_a_write_delays_the_next_scan() {
-        let walks = LongScans::default();
+        let scans = LongScans::default();
         let long = Duration::from_millis(20);
-        drop(walks.turn());
-        assert_eq!(*walks.not_before.lock(), None);
-        let mut turn = walks.turn();
-        turn.started_at -= long;
-        walks.write_waits();
+        drop(scans.scan_permit());
+        assert_eq!(*scans.not_before.lock(), None);
+        let mut permit = scans.scan_permit();
+        permit.started_at -= long;
+        scans.write_waits();
         let ended = Instant::now();
-        drop(turn);
-        assert!(walks.turn().started_at >= ended + long);
+        drop(permit);
+        assert!(scans.scan_permit().started_at >= ended + long);
     }
 }

@@ -24,11 +24,11 @@ use super::record::Revision;
 const WASTE: u64 = 4;
 const SPARE_BYTES: u64 = 64 << 20;
 /// The number of bytes copied per step. New records are not flushed during a step.
-const PORTION_BYTES: usize = 4 << 20;
+const CHUNK_BYTES: usize = 4 << 20;
 /// The free space required for a step, including headroom for client writes.
-pub(super) const ROOM_BYTES: u64 = 32 << 20;
+pub(super) const FREE_BYTES_MIN: u64 = 32 << 20;
 /// The backoff before automatic defragmentation is retried after a failure.
-const REST: Duration = Duration::from_secs(600);
+const RETRY_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The reply channel of a defragmentation request.
 pub type ShrinkReply = oneshot::Sender<Result<(), ShrinkError>>;
@@ -37,11 +37,11 @@ pub type ShrinkReply = oneshot::Sender<Result<(), ShrinkError>>;
 pub struct Defragmenter {
     copy: Option<Copy>,
     /// Pending defragmentation requests.
-    pub(super) waiting: Vec<ShrinkReply>,
+    pub(super) pending: Vec<ShrinkReply>,
     /// The file size after the last defragmentation. The file is not defragmented automatically
     /// again until its size has doubled.
     bytes_after: u64,
-    rests_until: Instant,
+    retry_at: Instant,
 }
 
 impl Defragmenter {
@@ -51,22 +51,22 @@ impl Defragmenter {
         drop(remove(&path(shared)));
         Self {
             copy: None,
-            waiting: Vec::new(),
+            pending: Vec::new(),
             bytes_after: 0,
-            rests_until: Instant::now(),
+            retry_at: Instant::now(),
         }
     }
 
     /// Returns whether a copy is in progress. No records may be removed from the file until the
     /// copy finishes.
-    pub fn is_under_way(&self) -> bool {
+    pub fn is_in_progress(&self) -> bool {
         self.copy.is_some()
     }
 
     /// Returns whether a defragmentation step is due.
     pub fn is_due(&mut self, shared: &Shared) -> bool {
-        self.waiting.extend(shared.signal.take_shrink_requests());
-        self.is_under_way() || !self.waiting.is_empty() || self.is_worthwhile(shared)
+        self.pending.extend(shared.signal.take_shrink_requests());
+        self.is_in_progress() || !self.pending.is_empty() || self.is_worthwhile(shared)
     }
 
     fn is_worthwhile(&self, shared: &Shared) -> bool {
@@ -74,7 +74,7 @@ impl Defragmenter {
         let records = shared.read().bytes;
         bytes > WASTE * records + SPARE_BYTES
             && bytes >= 2 * self.bytes_after
-            && Instant::now() >= self.rests_until
+            && Instant::now() >= self.retry_at
     }
 
     /// Runs the next step if one is due, and returns whether it did.
@@ -91,21 +91,21 @@ impl Defragmenter {
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot defragment the store");
-                self.rests_until = Instant::now() + REST;
+                self.retry_at = Instant::now() + RETRY_INTERVAL;
                 Err(error)
             }
         };
         self.copy = None;
-        for answer in self.waiting.drain(..) {
+        for reply in self.pending.drain(..) {
             // The requester may have disconnected.
-            let _ = answer.send(outcome.clone());
+            let _ = reply.send(outcome.clone());
         }
         true
     }
 
     /// Copies the next batch of records. Returns whether the new file has replaced the old one.
     fn copy_batch(&mut self, shared: &Shared) -> Result<bool, ShrinkError> {
-        if !shared.disk.space().has_unreserved(ROOM_BYTES) {
+        if !shared.disk.space().has_unreserved(FREE_BYTES_MIN) {
             return Err(ShrinkError::NoRoom);
         }
         let copy = match &mut self.copy {
@@ -157,33 +157,33 @@ impl Copy {
     /// Copies the next batch of records. Returns whether the copy is complete.
     fn next(&mut self, old: &Disk) -> Result<bool, StoreError> {
         let view = old.view()?;
-        let mut portion = Vec::new();
+        let mut chunk = Vec::new();
         let mut bytes = 0;
         for record in view.records_from(self.next)? {
             let (revision, record) = record?;
             bytes += record.bytes();
             self.next = revision.next();
-            portion.push((revision, record));
-            if bytes >= PORTION_BYTES {
+            chunk.push((revision, record));
+            if bytes >= CHUNK_BYTES {
                 break;
             }
         }
         let write = self.disk.write()?;
-        write.insert(&portion)?;
+        write.insert(&chunk)?;
         write.finish()?;
-        Ok(bytes < PORTION_BYTES)
+        Ok(bytes < CHUNK_BYTES)
     }
 
     /// Replaces the old file with the new file, provided that both contain the same records.
     fn replace(&mut self, old: &Disk) -> Result<bool, StoreError> {
         // Block all other writes to the old file.
-        let held = old.write()?;
+        let old_write = old.write()?;
         while !self.next(old)? {}
         let write = self.disk.write()?;
-        if write.sum() != held.sum() {
+        if write.sum() != old_write.sum() {
             return Ok(false);
         }
-        write.commit(&old.point()?)?;
+        write.commit(&old.checkpoint()?)?;
         old.replace(&self.disk, &self.path)?;
         Ok(true)
     }

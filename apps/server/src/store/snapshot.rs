@@ -22,7 +22,7 @@ const REGISTRY_BYTES_MAX: usize = 256 << 20;
 /// allocations.
 const RECORD_BYTES_MAX: usize = 1 << 30;
 /// Records are written to disk in batches of this size.
-const PORTION_BYTES: usize = 4 << 20;
+const CHUNK_BYTES: usize = 4 << 20;
 
 /// A consistent view of the store.
 pub struct StoreView {
@@ -31,7 +31,7 @@ pub struct StoreView {
     recent: Vec<(Revision, Record)>,
     revision: i64,
     compacted: i64,
-    history: u32,
+    digest: u32,
     registry: Registry,
     /// The total size of the records, excluding compacted ones that are still in the file.
     bytes: u64,
@@ -48,7 +48,7 @@ impl StoreView {
             recent: recent.cloned().collect(),
             revision: committed.revision,
             compacted: committed.compacted,
-            history: committed.history,
+            digest: committed.digest,
             registry: committed.registry.clone(),
             bytes: state.bytes,
         }
@@ -70,7 +70,7 @@ impl StoreView {
             recent: state.recent.iter().cloned().collect(),
             revision: state.revision,
             compacted: state.compacted,
-            history: state.history,
+            digest: state.digest,
             registry: state.registry(),
             bytes: state.bytes,
         }
@@ -97,7 +97,7 @@ impl Snapshot for StoreView {
         out.write_all(MAGIC)?;
         out.write_all(&self.revision.to_le_bytes())?;
         out.write_all(&self.compacted.to_le_bytes())?;
-        out.write_all(&self.history.to_le_bytes())?;
+        out.write_all(&self.digest.to_le_bytes())?;
         let registry = self.registry.encode();
         out.write_all(&(registry.len() as u32).to_le_bytes())?;
         out.write_all(&registry)?;
@@ -116,28 +116,28 @@ impl Snapshot for StoreView {
     }
 }
 
-/// Builds the state from `point` and `records`, which must be ordered oldest first. Passes the
+/// Builds the state from `checkpoint` and `records`, which must be ordered oldest first. Passes the
 /// records to `write` in batches.
 pub(super) fn fill(
-    point: Checkpoint,
+    checkpoint: Checkpoint,
     records: impl Iterator<Item = io::Result<(Revision, Record)>>,
     mut write: impl FnMut(&[(Revision, Record)]) -> io::Result<()>,
 ) -> io::Result<State> {
-    let mut state = State::at(point);
-    let mut portion = Vec::new();
-    let mut portion_bytes = 0;
+    let mut state = State::at(checkpoint);
+    let mut chunk = Vec::new();
+    let mut chunk_bytes = 0;
     for stored in records {
         let (revision, record) = stored?;
-        portion_bytes += record.bytes();
+        chunk_bytes += record.bytes();
         state.insert(revision, &record);
-        portion.push((revision, record));
-        if portion_bytes >= PORTION_BYTES {
-            write(&portion)?;
-            portion.clear();
-            portion_bytes = 0;
+        chunk.push((revision, record));
+        if chunk_bytes >= CHUNK_BYTES {
+            write(&chunk)?;
+            chunk.clear();
+            chunk_bytes = 0;
         }
     }
-    write(&portion)?;
+    write(&chunk)?;
     Ok(state)
 }
 
@@ -159,7 +159,7 @@ pub struct Summary {
 /// Returns an error if the snapshot is unreadable or corrupt.
 pub fn summary(snapshot: &mut dyn Read) -> io::Result<Summary> {
     let mut reader = SnapshotReader::begin(snapshot)?;
-    let revision = reader.point.revision;
+    let revision = reader.checkpoint.revision;
     let mut records = 0;
     for record in &mut reader {
         record?;
@@ -176,8 +176,8 @@ pub fn summary(snapshot: &mut dyn Read) -> io::Result<Summary> {
 /// last record and ends after the first error.
 pub struct SnapshotReader<'a> {
     snapshot: Checksummed<&'a mut dyn Read>,
-    point: Checkpoint,
-    newest: Revision,
+    checkpoint: Checkpoint,
+    last: Revision,
     ended: bool,
 }
 
@@ -196,24 +196,24 @@ impl<'a> SnapshotReader<'a> {
         if &magic != MAGIC {
             return Err(invalid("invalid magic number"));
         }
-        let point = Checkpoint {
+        let checkpoint = Checkpoint {
             revision: i64::from_le_bytes(snapshot.array()?),
             compacted: i64::from_le_bytes(snapshot.array()?),
-            history: u32::from_le_bytes(snapshot.array()?),
+            digest: u32::from_le_bytes(snapshot.array()?),
             registry: read_registry(&mut snapshot)?,
             ..Checkpoint::default()
         };
         Ok(Self {
             snapshot,
-            point,
-            newest: Revision::default(),
+            checkpoint,
+            last: Revision::default(),
             ended: false,
         })
     }
 
     /// Returns the snapshot's metadata.
-    pub fn point(&self) -> &Checkpoint {
-        &self.point
+    pub fn checkpoint(&self) -> &Checkpoint {
+        &self.checkpoint
     }
 
     fn read(&mut self) -> io::Result<Option<(Revision, Record)>> {
@@ -228,10 +228,10 @@ impl<'a> SnapshotReader<'a> {
                 Err(invalid("checksum mismatch"))
             };
         };
-        if revision <= self.newest || revision.main > self.point.revision {
+        if revision <= self.last || revision.main > self.checkpoint.revision {
             return Err(invalid("records are out of order"));
         }
-        self.newest = revision;
+        self.last = revision;
         Ok(Some((revision, record)))
     }
 }
@@ -274,17 +274,17 @@ fn read_record(
         main: i64::from_le_bytes(snapshot.array()?),
         sub: u32::from_le_bytes(snapshot.array()?),
     };
-    let mut stored = Vec::with_capacity(length.min(PORTION_BYTES));
+    let mut stored = Vec::with_capacity(length.min(CHUNK_BYTES));
     snapshot.take(length as u64).read_to_end(&mut stored)?;
     let record = Record::decode(revision, &stored)
         .ok_or_else(|| invalid("checksum mismatch in a record"))?;
     Ok(Some((revision, record)))
 }
 
-fn invalid(what: &str) -> io::Error {
+fn invalid(reason: &str) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        format!("the snapshot is corrupt: {what}"),
+        format!("the snapshot is corrupt: {reason}"),
     )
 }
 

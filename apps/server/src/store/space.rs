@@ -31,7 +31,7 @@ pub struct Space {
     full: AtomicBool,
     /// Whether free space was insufficient at the last check that a request triggered.
     /// `checked` holds the time of that check.
-    scarce: AtomicBool,
+    is_low: AtomicBool,
     checked: Mutex<Option<Instant>>,
     /// Whether the last attempt to resize the reserve has failed.
     is_failing: AtomicBool,
@@ -39,14 +39,14 @@ pub struct Space {
 
 impl Space {
     /// Tracks the disk that contains `store`, without a reserve.
-    pub fn around(store: &Path) -> Self {
+    pub fn without_reserve(store: &Path) -> Self {
         let dir = store.parent().unwrap_or(Path::new(""));
         Self {
             dir: dir.into(),
             reserve: Reserve::new(dir),
             has_reserve: false,
             full: AtomicBool::new(false),
-            scarce: AtomicBool::new(false),
+            is_low: AtomicBool::new(false),
             checked: Mutex::default(),
             is_failing: AtomicBool::new(false),
         }
@@ -56,7 +56,7 @@ impl Space {
     /// none exists. If the disk is full, part of the reserve is released, because startup also
     /// needs space.
     pub fn with_reserve(store: &Path) -> Self {
-        let mut space = Self::around(store);
+        let mut space = Self::without_reserve(store);
         space.has_reserve = true;
         space.resize(Usage::startup_target);
         space.maintain_reserve();
@@ -76,13 +76,13 @@ impl Space {
         {
             // The additional multiple is a margin for the puts that are in progress.
             let needed = unflushed_bytes * (SPACE_FACTOR + 1);
-            let scarce = self.reserve.usage().is_ok_and(|usage| {
+            let is_low = self.reserve.usage().is_ok_and(|usage| {
                 usage.free < SPACE_BYTES_MIN || usage.free + usage.reserved < needed
             });
-            self.scarce.store(scarce, Ordering::Relaxed);
+            self.is_low.store(is_low, Ordering::Relaxed);
             *checked = Some(Instant::now());
         }
-        self.full.load(Ordering::Relaxed) || self.scarce.load(Ordering::Relaxed)
+        self.full.load(Ordering::Relaxed) || self.is_low.load(Ordering::Relaxed)
     }
 
     /// Returns whether `bytes` can be written, releasing any shortfall from the reserve.
@@ -92,8 +92,8 @@ impl Space {
         };
         // Leave extra space, because the log may grow before the write happens.
         let missing = (bytes + FREE_BYTES_MIN).saturating_sub(usage.free);
-        let left = usage.reserved.checked_sub(missing);
-        missing == 0 || left.is_some_and(|left| self.reserve.resize(left).is_ok())
+        let remaining = usage.reserved.checked_sub(missing);
+        missing == 0 || remaining.is_some_and(|remaining| self.reserve.resize(remaining).is_ok())
     }
 
     /// Returns whether `bytes` are free without using the reserve.
@@ -108,7 +108,7 @@ impl Space {
         if !has {
             self.resize(|usage| usage.target().min(usage.reserved));
         }
-        self.note(!has);
+        self.track(!has);
         has
     }
 
@@ -117,7 +117,7 @@ impl Space {
     /// the reserve could take space that a pending write is relying on.
     pub fn maintain_reserve(&self) {
         self.resize(Usage::target);
-        self.note(false);
+        self.track(false);
     }
 
     fn resize(&self, target: fn(Usage) -> u64) {
@@ -145,9 +145,9 @@ impl Space {
         Some(self.reserve.usage().ok()?.free)
     }
 
-    fn note(&self, lacks: bool) {
+    fn track(&self, lacks_space: bool) {
         let was_full = self.full.load(Ordering::Relaxed);
-        let full = lacks || self.usage().is_some_and(|usage| usage.is_full(was_full));
+        let full = lacks_space || self.usage().is_some_and(|usage| usage.is_full(was_full));
         if self.full.swap(full, Ordering::Relaxed) != full {
             let dir = self.dir.display();
             if full {
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn puts_are_rejected_before_a_flush_becomes_impossible() {
         let store = std::env::temp_dir().join("store");
-        let is_full = |unflushed_bytes| Space::around(&store).is_full(unflushed_bytes);
+        let is_full = |unflushed_bytes| Space::without_reserve(&store).is_full(unflushed_bytes);
         assert!(!is_full(1) && is_full(1 << 60));
     }
 
@@ -185,7 +185,10 @@ mod tests {
         let has = space.has_for_write(1);
         let is_full = space.is_full(0);
         space.maintain_reserve();
-        let is_back = dir.join("reserve").exists();
-        assert!(has && !is_full && is_back, "{has} {is_full} {is_back}");
+        let is_recreated = dir.join("reserve").exists();
+        assert!(
+            has && !is_full && is_recreated,
+            "{has} {is_full} {is_recreated}"
+        );
     }
 }

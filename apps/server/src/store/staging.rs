@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use super::disk::Disk;
 use super::error::StoreError;
-use super::shrink::{ROOM_BYTES, remove};
+use super::shrink::{FREE_BYTES_MIN, remove};
 use super::snapshot::{SnapshotReader, fill};
 use super::state::State;
 use crate::data_dir;
@@ -75,7 +75,7 @@ impl Staging {
     /// Returns [`ErrorKind::NotFound`] if the file is missing or corrupt, or any other I/O error.
     pub(super) fn take(&self, name: &str) -> io::Result<NewFile> {
         let path = self.dir.join(name);
-        let missing = |why| io::Error::new(ErrorKind::NotFound, why);
+        let missing = |reason| io::Error::new(ErrorKind::NotFound, reason);
         let found = self
             .received
             .lock()
@@ -97,8 +97,12 @@ impl Staging {
         self.remove_if(|file| file.index <= index);
     }
 
-    fn remove_if(&self, is_useless: impl Fn(&ReceivedSnapshot) -> bool) {
-        for old in self.received.lock().extract_if(.., |file| is_useless(file)) {
+    fn remove_if(&self, is_obsolete: impl Fn(&ReceivedSnapshot) -> bool) {
+        for old in self
+            .received
+            .lock()
+            .extract_if(.., |file| is_obsolete(file))
+        {
             // On failure, removal is retried after the next start.
             drop(remove(&self.dir.join(old.name)));
         }
@@ -130,17 +134,17 @@ impl Stager for Staging {
 /// Durably writes a snapshot to a new file.
 fn write(path: &Path, snapshot: &mut dyn Read) -> io::Result<(Disk, State)> {
     let reader = SnapshotReader::begin(snapshot)?;
-    let point = reader.point().clone();
+    let checkpoint = reader.checkpoint().clone();
     let disk = Disk::open(path)?;
-    let state = fill(point.clone(), reader, |portion| {
-        if !disk.space().has_unreserved(ROOM_BYTES) {
+    let state = fill(checkpoint.clone(), reader, |chunk| {
+        if !disk.space().has_unreserved(FREE_BYTES_MIN) {
             return Err(ErrorKind::StorageFull.into());
         }
         let write = disk.write()?;
-        write.insert(portion)?;
+        write.insert(chunk)?;
         Ok(write.finish_without_flush()?)
     })?;
-    disk.write()?.commit(&point)?;
+    disk.write()?.commit(&checkpoint)?;
     Ok((disk, state))
 }
 

@@ -28,7 +28,7 @@ pub struct State {
     /// The latest applied revision. During a batch, it is ahead of `committed`.
     pub revision: i64,
     pub compacted: i64,
-    pub history: u32,
+    pub digest: u32,
     /// The members' attributes.
     pub members: Arc<Attributes>,
     /// The users, roles and permissions.
@@ -49,7 +49,7 @@ pub struct State {
 impl State {
     /// Rebuilds the state from the file.
     pub fn load(disk: &Disk) -> Result<Self, StoreError> {
-        let mut state = Self::at(disk.point()?);
+        let mut state = Self::at(disk.checkpoint()?);
         let view = disk.view()?;
         let mut records = view.records()?;
         for record in &mut records {
@@ -63,32 +63,32 @@ impl State {
             }
             state.insert(revision, &record);
         }
-        disk.check(records.seen())?;
+        disk.check(records.checksum())?;
         Ok(state)
     }
 
-    /// Creates an empty state at `point`.
-    pub fn at(point: Checkpoint) -> Self {
+    /// Creates an empty state at `checkpoint`.
+    pub fn at(checkpoint: Checkpoint) -> Self {
         Self {
             index: Index::default(),
             recent: VecDeque::new(),
             recent_bytes: 0,
-            revision: point.revision,
-            compacted: point.compacted,
-            history: point.history,
-            members: point.registry.members.clone(),
-            auth: point.registry.auth.clone(),
-            leases: Leases::new(point.registry.leases.clone()),
+            revision: checkpoint.revision,
+            compacted: checkpoint.compacted,
+            digest: checkpoint.digest,
+            members: checkpoint.registry.members.clone(),
+            auth: checkpoint.registry.auth.clone(),
+            leases: Leases::new(checkpoint.registry.leases.clone()),
             bytes: 0,
-            committed: point.clone(),
-            durable: point,
+            committed: checkpoint.clone(),
+            durable: checkpoint,
             cleaned: NEVER_COMPACTED,
         }
     }
 
     /// Indexes a record that is already in the file.
     pub fn insert(&mut self, revision: Revision, record: &Record) {
-        self.leases.note(record);
+        self.leases.track(record);
         self.add(revision, record);
     }
 
@@ -157,20 +157,20 @@ impl State {
     }
 
     /// Returns the checkpoint for the end of a batch.
-    pub fn point(&self, position: LogId, library: &LibraryState) -> Checkpoint {
+    pub fn checkpoint(&self, position: LogId, library: &LibraryState) -> Checkpoint {
         Checkpoint {
             position,
             library: library.clone(),
             revision: self.revision,
             compacted: self.compacted,
-            history: self.history,
+            digest: self.digest,
             registry: self.registry(),
         }
     }
 
     /// Assigns a log position to a restored state. Returns the checkpoint to write to its file.
     pub fn place_at(&mut self, position: LogId, library: &LibraryState) -> &Checkpoint {
-        self.committed = self.point(position, library);
+        self.committed = self.checkpoint(position, library);
         self.durable = self.committed.clone();
         &self.durable
     }
@@ -208,18 +208,18 @@ impl State {
 
     /// Drops flushed records from memory. Does nothing if a snapshot has replaced them in the
     /// meantime.
-    pub fn flushed(&mut self, point: Checkpoint) {
-        if point.position < self.durable.position {
+    pub fn flushed(&mut self, checkpoint: Checkpoint) {
+        if checkpoint.position < self.durable.position {
             return;
         }
         while self
             .recent
             .front()
-            .is_some_and(|(written, _)| written.main <= point.revision)
+            .is_some_and(|(written, _)| written.main <= checkpoint.revision)
         {
             let (_, record) = self.recent.pop_front().expect("queue should not be empty");
             self.recent_bytes -= record.bytes();
         }
-        self.durable = point;
+        self.durable = checkpoint;
     }
 }

@@ -39,12 +39,12 @@ impl Traces {
         let resource = Resource::builder()
             .with_service_name(config.service.clone())
             .with_attributes(instance.map(|id| KeyValue::new("service.instance.id", id)));
-        let own_choice = Sampler::TraceIdRatioBased(config.share);
+        let ratio_sampler = Sampler::TraceIdRatioBased(config.sampling_ratio);
         // The batch queue is bounded and drops spans when full, so requests never wait for the
         // collector.
         let provider = SdkTracerProvider::builder()
             .with_batch_exporter(exporter.ok()?)
-            .with_sampler(Sampler::ParentBased(Box::new(own_choice)))
+            .with_sampler(Sampler::ParentBased(Box::new(ratio_sampler)))
             .with_resource(resource.build())
             .build();
         let tracer = provider.tracer("little-raft");

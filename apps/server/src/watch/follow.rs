@@ -16,7 +16,7 @@ const WATCH: i64 = 0;
 pub struct EventFollower {
     hub: Arc<Hub>,
     mailbox: Arc<Mailbox>,
-    wanted: EventFilter,
+    filter: EventFilter,
     /// The first revision that has not been returned yet.
     next: i64,
 }
@@ -27,9 +27,9 @@ impl EventFollower {
     /// # Panics
     ///
     /// Panics if the range is empty.
-    pub fn new(hub: &Arc<Hub>, wanted: EventFilter, from: i64) -> Self {
+    pub fn new(hub: &Arc<Hub>, filter: EventFilter, from: i64) -> Self {
         let mailbox = hub.open();
-        let has_keys = hub.add(&wanted, WATCH, &mailbox);
+        let has_keys = hub.add(&filter, WATCH, &mailbox);
         assert!(has_keys, "watched range must not be empty");
         if from <= hub.revisions().0 {
             mailbox.put(WATCH, from);
@@ -37,7 +37,7 @@ impl EventFollower {
         Self {
             hub: Arc::clone(hub),
             mailbox,
-            wanted,
+            filter,
             next: from,
         }
     }
@@ -52,7 +52,7 @@ impl EventFollower {
             let due = self.mailbox.take().await;
             let read = self
                 .hub
-                .read(&self.mailbox, due, &self.wanted, &mut self.next);
+                .read(&self.mailbox, due, &self.filter, &mut self.next);
             match read.await? {
                 None => return Ok(None),
                 Some((events, ..)) if !events.is_empty() => return Ok(Some(events)),
@@ -64,6 +64,6 @@ impl EventFollower {
 
 impl Drop for EventFollower {
     fn drop(&mut self) {
-        self.hub.remove(&self.wanted, WATCH, &self.mailbox);
+        self.hub.remove(&self.filter, WATCH, &self.mailbox);
     }
 }

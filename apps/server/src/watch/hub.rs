@@ -26,7 +26,7 @@ pub struct Hub {
     watches: Mutex<IntervalTree<Edge, Watches>>,
     /// The revision up to which all writes have been dispatched to mailboxes. Updated only while
     /// `watches` is locked.
-    seen: watch::Sender<i64>,
+    dispatched: watch::Sender<i64>,
     streams: AtomicU64,
     /// The interval between progress notifications for idle watches that request them.
     pub progress_interval: Duration,
@@ -36,8 +36,8 @@ pub struct Hub {
 type Watches = BTreeMap<(u64, i64), Arc<Mailbox>>;
 
 /// Returns the bounds of the watched range, or `None` if it is empty.
-fn keys(wanted: &EventFilter) -> Option<Range<Edge>> {
-    let keys = span(&wanted.key, &wanted.range_end);
+fn keys(filter: &EventFilter) -> Option<Range<Edge>> {
+    let keys = span(&filter.key, &filter.range_end);
     (keys.start < keys.end).then_some(keys)
 }
 
@@ -47,7 +47,7 @@ impl Hub {
     pub fn new(reader: Reader, progress_interval: Duration) -> Self {
         Self {
             progress_interval,
-            seen: watch::Sender::new(reader.revision()),
+            dispatched: watch::Sender::new(reader.revision()),
             source: Source::new(reader.clone()),
             reader,
             watches: Mutex::default(),
@@ -59,36 +59,36 @@ impl Hub {
     pub async fn run(&self) {
         let mut revisions = self.reader.revisions();
         loop {
-            let newest = *revisions.borrow_and_update();
+            let latest = *revisions.borrow_and_update();
             // A store failure is reported elsewhere.
-            if self.look_up_to(newest).await.is_err() || revisions.changed().await.is_err() {
+            if self.dispatch_up_to(latest).await.is_err() || revisions.changed().await.is_err() {
                 return;
             }
         }
     }
 
-    async fn look_up_to(&self, newest: i64) -> Result<(), Status> {
+    async fn dispatch_up_to(&self, latest: i64) -> Result<(), Status> {
         let all = EventFilter::all();
-        while self.seen() < newest && !self.skip(newest) {
-            match self.source.read(&all, self.seen() + 1, true).await? {
-                Some(Events { events, upto, .. }) => self.wake(&events, upto),
-                None => self.wake_all(newest),
+        while self.dispatched() < latest && !self.skip(latest) {
+            match self.source.read(&all, self.dispatched() + 1, true).await? {
+                Some(Events { events, up_to, .. }) => self.wake(&events, up_to),
+                None => self.wake_all(latest),
             }
         }
         Ok(())
     }
 
-    /// If there are no watches, skips ahead to `newest` and returns `true`.
-    fn skip(&self, newest: i64) -> bool {
+    /// If there are no watches, skips ahead to `latest` and returns `true`.
+    fn skip(&self, latest: i64) -> bool {
         let watches = self.watches.lock();
         let is_idle = watches.max_interval_end().is_none();
         if is_idle {
-            self.seen.send_replace(newest);
+            self.dispatched.send_replace(latest);
         }
         is_idle
     }
 
-    fn wake(&self, events: &[Event], upto: i64) {
+    fn wake(&self, events: &[Event], up_to: i64) {
         let watches = self.watches.lock();
         for kv in events.iter().filter_map(|event| event.kv.as_ref()) {
             for (_, watches) in watches.iter_overlaps(&one_key(&kv.key)) {
@@ -97,18 +97,18 @@ impl Hub {
                 }
             }
         }
-        self.seen.send_replace(upto);
+        self.dispatched.send_replace(up_to);
     }
 
     /// Wakes all watches. This is needed when writes were compacted before they could be
     /// dispatched. Each watch then determines whether it missed any events.
-    fn wake_all(&self, upto: i64) {
+    fn wake_all(&self, up_to: i64) {
         let watches = self.watches.lock();
-        let first = self.seen() + 1;
+        let first = self.dispatched() + 1;
         for ((_, watch), mailbox) in watches.iter().flat_map(|(_, watches)| watches) {
             mailbox.put(*watch, first);
         }
-        self.seen.send_replace(upto);
+        self.dispatched.send_replace(up_to);
     }
 
     /// Checks the permission to watch a range.
@@ -116,10 +116,10 @@ impl Hub {
     /// # Errors
     ///
     /// Returns an error unless the caller may read the entire range.
-    pub fn permit(&self, caller: &Caller, wanted: &EventFilter) -> Result<(), Rejection> {
+    pub fn permit(&self, caller: &Caller, filter: &EventFilter) -> Result<(), Rejection> {
         let auth = self.reader.auth();
         auth.effective_permissions(caller)?
-            .read(&wanted.key, &wanted.range_end)
+            .read(&filter.key, &filter.range_end)
     }
 
     /// Reads a watch's next events, starting at the later of `next` and `due`. Advances `next`, and
@@ -133,20 +133,20 @@ impl Hub {
         &self,
         mailbox: &Mailbox,
         (watch, due): (i64, i64),
-        wanted: &EventFilter,
+        filter: &EventFilter,
         next: &mut i64,
     ) -> Result<Option<(Vec<Event>, i64, WatchMemoryPermit)>, Status> {
         // Every revision in the mailbox is already in the store, but the batch of events may end at
         // an earlier revision. In that case, the watch is requeued below.
-        let newest = self.reader.revision();
-        let Some((read, memory)) = self.source.next(wanted, due.max(*next)).await? else {
+        let latest = self.reader.revision();
+        let Some((read, memory)) = self.source.next(filter, due.max(*next)).await? else {
             return Ok(None);
         };
-        *next = (*next).max(read.upto + 1);
-        if read.upto < newest {
-            mailbox.put(watch, read.upto + 1);
+        *next = (*next).max(read.up_to + 1);
+        if read.up_to < latest {
+            mailbox.put(watch, read.up_to + 1);
         }
-        Ok(Some((read.events, read.upto, memory)))
+        Ok(Some((read.events, read.up_to, memory)))
     }
 
     /// Creates the mailbox of a new stream.
@@ -157,23 +157,23 @@ impl Hub {
 
     /// Registers a watch, so that future matching writes wake the stream of `mailbox`. Writes that
     /// are already committed may not be dispatched. Returns `false` if the range is empty.
-    pub fn add(&self, wanted: &EventFilter, watch: i64, mailbox: &Arc<Mailbox>) -> bool {
-        let Some(keys) = keys(wanted) else {
+    pub fn add(&self, filter: &EventFilter, watch: i64, mailbox: &Arc<Mailbox>) -> bool {
+        let Some(keys) = keys(filter) else {
             return false;
         };
         let mut watches = self.watches.lock();
-        let same = watches.entry(keys).or_default();
-        same.insert((mailbox.stream, watch), Arc::clone(mailbox));
+        let watches_of_range = watches.entry(keys).or_default();
+        watches_of_range.insert((mailbox.stream, watch), Arc::clone(mailbox));
         true
     }
 
     /// Unregisters a watch.
-    pub fn remove(&self, wanted: &EventFilter, watch: i64, mailbox: &Mailbox) {
-        let keys = keys(wanted).expect("registered range should not be empty");
+    pub fn remove(&self, filter: &EventFilter, watch: i64, mailbox: &Mailbox) {
+        let keys = keys(filter).expect("registered range should not be empty");
         let mut watches = self.watches.lock();
-        if let Some(same) = watches.get_mut(&keys) {
-            same.remove(&(mailbox.stream, watch));
-            if same.is_empty() {
+        if let Some(watches_of_range) = watches.get_mut(&keys) {
+            watches_of_range.remove(&(mailbox.stream, watch));
+            if watches_of_range.is_empty() {
                 watches.remove(&keys);
             }
         }
@@ -181,15 +181,19 @@ impl Hub {
     }
 
     /// Returns the revision up to which all writes have been dispatched.
-    pub fn seen(&self) -> i64 {
-        *self.seen.borrow()
+    pub fn dispatched(&self) -> i64 {
+        *self.dispatched.borrow()
     }
 
     /// Waits until all writes up to `revision` have been dispatched.
-    pub async fn reach(&self, revision: i64) {
-        let mut seen = self.seen.subscribe();
+    pub async fn wait_dispatched(&self, revision: i64) {
+        let mut dispatched = self.dispatched.subscribe();
         // Waiting fails only if the hub has been dropped.
-        drop(seen.wait_for(|seen| *seen >= revision).await);
+        drop(
+            dispatched
+                .wait_for(|dispatched| *dispatched >= revision)
+                .await,
+        );
     }
 
     /// Returns the latest revision and the compaction revision.

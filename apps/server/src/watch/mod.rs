@@ -18,4 +18,4 @@ mod tests;
 
 pub use follow::EventFollower;
 pub use hub::Hub;
-pub use stream::{Answers, Stream};
+pub use stream::{Responses, Stream};

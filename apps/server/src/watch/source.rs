@@ -14,14 +14,14 @@ use crate::work::offload;
 
 /// The maximum number of streams that read old events from disk concurrently. Each such stream
 /// occupies a thread of the blocking pool, which also serves other reads.
-const TURNS: usize = 4;
+const CONCURRENCY: usize = 4;
 /// A stream that lags by fewer revisions than this is nearly up to date.
 const NEAR: i64 = 64;
 /// The memory limit for undelivered large responses, in KiB. A response is large if it exceeds the
 /// normal batch size.
 const LARGE_KIB: usize = 512 << 10;
 /// How long a large response waits for other clients to release memory.
-const OTHERS_TIMEOUT: Duration = Duration::from_secs(5);
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A rate-limited reader of events.
 pub struct Source {
@@ -42,8 +42,8 @@ impl Source {
     pub fn new(reader: Reader) -> Self {
         Self {
             reader,
-            far: Semaphore::new(TURNS),
-            near: Semaphore::new(TURNS),
+            far: Semaphore::new(CONCURRENCY),
+            near: Semaphore::new(CONCURRENCY),
             large: Arc::new(Semaphore::new(LARGE_KIB)),
         }
     }
@@ -55,51 +55,51 @@ impl Source {
     /// Returns an error if the store is corrupt or too many large responses are unread.
     pub async fn next(
         &self,
-        wanted: &EventFilter,
+        filter: &EventFilter,
         from: i64,
     ) -> Result<Option<(Events, WatchMemoryPermit)>, Status> {
-        let events = self.in_turn(wanted, from, false).await?;
-        let Some(bytes) = events.as_ref().map(|events| events.left_out_bytes) else {
+        let events = self.read_with_permit(filter, from, false).await?;
+        let Some(bytes) = events.as_ref().map(|events| events.omitted_bytes) else {
             return Ok(None);
         };
         if bytes == 0 {
             return Ok(events.map(|events| (events, None)));
         }
         let memory = self.take_memory(bytes).await?;
-        let events = self.in_turn(wanted, from, true).await?;
+        let events = self.read_with_permit(filter, from, true).await?;
         Ok(events.map(|events| (events, Some(memory))))
     }
 
     async fn take_memory(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Status> {
         let kib = (bytes >> 10).min(LARGE_KIB) as u32;
         let memory = Arc::clone(&self.large).acquire_many_owned(kib);
-        let memory = timeout(OTHERS_TIMEOUT, memory).await;
+        let memory = timeout(ACQUIRE_TIMEOUT, memory).await;
         let memory = memory.map_err(|_| too_much_unread())?;
         Ok(memory.expect("semaphore should never be closed"))
     }
 
-    async fn in_turn(
+    async fn read_with_permit(
         &self,
-        wanted: &EventFilter,
+        filter: &EventFilter,
         from: i64,
         may_be_large: bool,
     ) -> Result<Option<Events>, Status> {
-        let turns = match self.reader.revision() - from {
+        let permits = match self.reader.revision() - from {
             ..NEAR => &self.near,
             _ => &self.far,
         };
-        let is_short = self.reader.is_short(wanted, from);
-        let _turn = if is_short {
+        let is_short = self.reader.is_short(filter, from);
+        let _permit = if is_short {
             None
         } else {
             Some(
-                turns
+                permits
                     .acquire()
                     .await
                     .expect("semaphore should never be closed"),
             )
         };
-        self.page(wanted, from, may_be_large, is_short).await
+        self.read_batch(filter, from, may_be_large, is_short).await
     }
 
     /// Reads events without waiting for a permit. Returns `None` if the events have been compacted.
@@ -111,24 +111,24 @@ impl Source {
     /// Returns an error if the store is corrupt.
     pub async fn read(
         &self,
-        wanted: &EventFilter,
+        filter: &EventFilter,
         from: i64,
         may_be_large: bool,
     ) -> Result<Option<Events>, Status> {
-        let is_short = self.reader.is_short(wanted, from);
-        self.page(wanted, from, may_be_large, is_short).await
+        let is_short = self.reader.is_short(filter, from);
+        self.read_batch(filter, from, may_be_large, is_short).await
     }
 
-    async fn page(
+    async fn read_batch(
         &self,
-        wanted: &EventFilter,
+        filter: &EventFilter,
         from: i64,
         may_be_large: bool,
         is_short: bool,
     ) -> Result<Option<Events>, Status> {
         let reader = self.reader.clone();
-        let wanted = wanted.clone();
-        let read = move || match reader.events(&wanted, from, may_be_large) {
+        let filter = filter.clone();
+        let read = move || match reader.events(&filter, from, may_be_large) {
             Ok(events) => Ok(Some(events)),
             Err(Rejection::Compacted) => Ok(None),
             Err(rejection) => Err(rejection),

@@ -32,9 +32,9 @@ pub type MakeHeader = Box<dyn Fn(i64) -> ResponseHeader + Send + Sync>;
 /// Checks the client's permission to create a watch.
 pub type Permit = Box<dyn Fn(&EventFilter) -> Result<(), Status> + Send + Sync>;
 /// Resolves to an error when the stream must terminate.
-pub type Ending = Pin<Box<dyn Future<Output = Status> + Send>>;
+pub type Termination = Pin<Box<dyn Future<Output = Status> + Send>>;
 /// The stream of responses to one client.
-pub type Answers = Pin<Box<dyn tokio_stream::Stream<Item = WatchResult> + Send>>;
+pub type Responses = Pin<Box<dyn tokio_stream::Stream<Item = WatchResult> + Send>>;
 type WatchResult = Result<WatchResponse, Status>;
 
 /// A watch stream. It makes progress only when polled, so no responses accumulate for a client that
@@ -47,7 +47,7 @@ pub struct Stream {
     pending_progress: Option<PendingProgress>,
     progress: Interval,
     header: MakeHeader,
-    ending: Ending,
+    termination: Termination,
     permit: Permit,
     requests: Streaming<WatchRequest>,
     /// Whether the client has closed its side of the stream. The stream's watches stay active,
@@ -55,7 +55,7 @@ pub struct Stream {
     has_all_requests: bool,
     /// Responses that are ready to be sent. The queue holds either the responses to one request or
     /// one batch of events.
-    answers: VecDeque<WatchResponse>,
+    responses: VecDeque<WatchResponse>,
     /// The memory permit for the current batch, held until the client polls for more.
     memory: WatchMemoryPermit,
 }
@@ -74,7 +74,7 @@ struct PendingProgress {
 }
 
 struct Watch {
-    wanted: EventFilter,
+    filter: EventFilter,
     /// The requested start revision.
     start: i64,
     /// The first revision that has not been sent yet.
@@ -87,13 +87,13 @@ struct Watch {
 
 impl Stream {
     /// Returns the stream of responses to a client's requests.
-    pub fn answers(
+    pub fn responses(
         hub: Arc<Hub>,
         header: MakeHeader,
-        ending: Ending,
+        termination: Termination,
         permit: Permit,
         requests: Streaming<WatchRequest>,
-    ) -> Answers {
+    ) -> Responses {
         let mailbox = hub.open();
         // Add jitter, so that clients that connected together are not all notified at once.
         let jitter = hub.progress_interval / 1000 * (mailbox.stream % 100) as u32;
@@ -106,26 +106,26 @@ impl Stream {
             pending_progress: None,
             progress: interval_at(Instant::now() + interval, interval),
             header,
-            ending,
+            termination,
             permit,
             requests,
             has_all_requests: false,
-            answers: VecDeque::new(),
+            responses: VecDeque::new(),
             memory: None,
         };
         Box::pin(unfold(Some(stream), |stream| async {
             let mut stream = stream?;
-            let answer = stream.next().await?;
-            let stream = answer.is_ok().then_some(stream);
-            Some((answer, stream))
+            let response = stream.next().await?;
+            let stream = response.is_ok().then_some(stream);
+            Some((response, stream))
         }))
     }
 
     /// Returns the next response, or `None` at the end of the stream.
     async fn next(&mut self) -> Option<WatchResult> {
         loop {
-            if let Some(answer) = self.answers.pop_front() {
-                return Some(Ok(answer));
+            if let Some(response) = self.responses.pop_front() {
+                return Some(Ok(response));
             }
             if self.has_all_requests && self.watches.is_empty() && self.pending_progress.is_none() {
                 return None;
@@ -137,7 +137,7 @@ impl Stream {
                 .pending_progress
                 .map_or(0, |pending_progress| pending_progress.first);
             let done = tokio::select! {
-                status = &mut self.ending => Err(status),
+                status = &mut self.termination => Err(status),
                 request = self.requests.message(), if !self.has_all_requests => {
                     request.map(|request| self.handle(request))
                 }
@@ -146,12 +146,12 @@ impl Stream {
                     self.report_idle();
                     Ok(())
                 }
-                () = self.hub.reach(pending_progress), if self.hub.seen() < pending_progress => Ok(()),
+                () = self.hub.wait_dispatched(pending_progress), if self.hub.dispatched() < pending_progress => Ok(()),
             };
             if let Err(status) = done {
                 return Some(Err(status));
             }
-            self.answer_progress();
+            self.respond_to_progress();
         }
     }
 
@@ -176,8 +176,8 @@ impl Stream {
             0 => self.free_id(),
             id => id,
         };
-        let wanted = wanted(&request);
-        let denied = (self.permit)(&wanted).err();
+        let filter = event_filter(&request);
+        let denied = (self.permit)(&filter).err();
         let denied = denied.as_ref().map(reason);
         let rejection = if request.start_revision < 0 {
             Some("etcdserver: mvcc: required revision has been compacted")
@@ -185,19 +185,19 @@ impl Stream {
             Some(&reason[..])
         } else if self.watches.contains_key(&id) {
             Some("mvcc: duplicate watch ID provided on the WatchStream")
-        } else if !self.hub.add(&wanted, id, &self.mailbox) {
+        } else if !self.hub.add(&filter, id, &self.mailbox) {
             Some("mvcc: watcher range is empty")
         } else {
             None
         };
         // The watch is already registered, so the hub dispatches every write after this revision.
         let (revision, _) = self.hub.revisions();
-        self.answers.push_back(WatchResponse {
+        self.responses.push_back(WatchResponse {
             created: true,
             watch_id: if rejection.is_some() { NO_WATCH } else { id },
             canceled: rejection.is_some(),
             cancel_reason: rejection.unwrap_or_default().to_owned(),
-            ..self.answer(revision)
+            ..self.response(revision)
         });
         if rejection.is_none() {
             let next = match request.start_revision {
@@ -205,7 +205,7 @@ impl Stream {
                 start => start,
             };
             let watch = Watch {
-                wanted,
+                filter,
                 start: next,
                 next,
                 may_split: request.fragment,
@@ -229,7 +229,7 @@ impl Stream {
     }
 
     /// Returns a response with only its header set.
-    fn answer(&self, revision: i64) -> WatchResponse {
+    fn response(&self, revision: i64) -> WatchResponse {
         WatchResponse {
             header: Some((self.header)(revision)),
             ..WatchResponse::default()
@@ -238,10 +238,10 @@ impl Stream {
 
     fn cancel(&mut self, id: i64) {
         if self.end(id) {
-            self.answers.push_back(WatchResponse {
+            self.responses.push_back(WatchResponse {
                 watch_id: id,
                 canceled: true,
-                ..self.answer(self.hub.revisions().0)
+                ..self.response(self.hub.revisions().0)
             });
         }
     }
@@ -249,7 +249,7 @@ impl Stream {
     fn end(&mut self, id: i64) -> bool {
         let watch = self.watches.remove(&id);
         if let Some(watch) = &watch {
-            self.hub.remove(&watch.wanted, id, &self.mailbox);
+            self.hub.remove(&watch.filter, id, &self.mailbox);
         }
         watch.is_some()
     }
@@ -266,8 +266,8 @@ impl Stream {
         let due = (id, revision);
         let read = self
             .hub
-            .read(&self.mailbox, due, &watch.wanted, &mut watch.next);
-        let Some((events, upto, memory)) = read.await? else {
+            .read(&self.mailbox, due, &watch.filter, &mut watch.next);
+        let Some((events, up_to, memory)) = read.await? else {
             self.end_compacted(id);
             return Ok(());
         };
@@ -283,11 +283,11 @@ impl Stream {
         };
         let last = parts.len() - 1;
         for (number, events) in parts.into_iter().enumerate() {
-            self.answers.push_back(WatchResponse {
+            self.responses.push_back(WatchResponse {
                 watch_id: id,
                 events,
                 fragment: number < last,
-                ..self.answer(upto)
+                ..self.response(up_to)
             });
         }
         Ok(())
@@ -297,12 +297,12 @@ impl Stream {
     fn end_compacted(&mut self, id: i64) {
         self.end(id);
         let (_, compact_revision) = self.hub.revisions();
-        self.answers.push_back(WatchResponse {
+        self.responses.push_back(WatchResponse {
             watch_id: id,
             canceled: true,
             compact_revision,
             // As in etcd, this response has revision 0.
-            ..self.answer(0)
+            ..self.response(0)
         });
     }
 
@@ -310,38 +310,38 @@ impl Stream {
     /// request's revision. As in etcd, a watch that starts at a future revision delays the
     /// response, because the client would otherwise assume that this watch has also reached the
     /// reported revision.
-    fn answer_progress(&mut self) {
+    fn respond_to_progress(&mut self) {
         let Some(pending_progress) = self.pending_progress else {
             return;
         };
-        // Read `seen` first, because later revisions may already be in the mailbox.
-        let seen = self.hub.seen();
+        // Read `dispatched` first, because later revisions may already be in the mailbox.
+        let dispatched = self.hub.dispatched();
         let first_due = self.mailbox.first().unwrap_or(i64::MAX);
-        let complete = seen.min(first_due - 1);
-        let has_begun = |watch: &Watch| watch.start <= complete + 1;
-        if complete >= pending_progress.first && self.watches.values().all(has_begun) {
+        let complete = dispatched.min(first_due - 1);
+        let has_started = |watch: &Watch| watch.start <= complete + 1;
+        if complete >= pending_progress.first && self.watches.values().all(has_started) {
             self.pending_progress = (complete < pending_progress.last).then_some(PendingProgress {
                 first: pending_progress.last,
                 ..pending_progress
             });
-            self.answers.push_back(WatchResponse {
+            self.responses.push_back(WatchResponse {
                 watch_id: NO_WATCH,
-                ..self.answer(complete)
+                ..self.response(complete)
             });
         }
     }
 
     /// Sends a progress notification to each idle watch that requested progress notifications.
     fn report_idle(&mut self) {
-        let seen = self.hub.seen();
+        let dispatched = self.hub.dispatched();
         let mut watches = std::mem::take(&mut self.watches);
         for (&watch_id, watch) in watches.iter_mut().filter(|(_, watch)| watch.wants_progress) {
             let was_idle = std::mem::replace(&mut watch.is_idle, true);
-            let has_all = watch.start <= seen + 1 && !self.mailbox.has(watch_id);
+            let has_all = watch.start <= dispatched + 1 && !self.mailbox.has(watch_id);
             if was_idle && has_all {
-                self.answers.push_back(WatchResponse {
+                self.responses.push_back(WatchResponse {
                     watch_id,
-                    ..self.answer(seen)
+                    ..self.response(dispatched)
                 });
             }
         }
@@ -352,7 +352,7 @@ impl Stream {
 impl Drop for Stream {
     fn drop(&mut self) {
         for (id, watch) in &self.watches {
-            self.hub.remove(&watch.wanted, *id, &self.mailbox);
+            self.hub.remove(&watch.filter, *id, &self.mailbox);
         }
     }
 }
@@ -363,8 +363,8 @@ fn reason(status: &Status) -> String {
     format!("rpc error: code = {code} desc = {}", status.message())
 }
 
-fn wanted(request: &WatchCreateRequest) -> EventFilter {
-    let check_coverage = |filter: FilterType| request.filters.contains(&(filter as i32));
+fn event_filter(request: &WatchCreateRequest) -> EventFilter {
+    let has_filter = |filter: FilterType| request.filters.contains(&(filter as i32));
     let key = if request.key.is_empty() {
         Bytes::from_static(&[0])
     } else {
@@ -373,8 +373,8 @@ fn wanted(request: &WatchCreateRequest) -> EventFilter {
     EventFilter {
         key,
         range_end: request.range_end.clone(),
-        puts: !check_coverage(FilterType::Noput),
-        deletions: !check_coverage(FilterType::Nodelete),
+        puts: !has_filter(FilterType::Noput),
+        deletions: !has_filter(FilterType::Nodelete),
         prev_kv: request.prev_kv,
     }
 }

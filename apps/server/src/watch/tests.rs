@@ -64,14 +64,14 @@ impl Copy {
 /// Reads pending events as a stream would. Returns their revisions, or `None` if they have been
 /// compacted.
 async fn read(hub: &Hub, mailbox: &Mailbox) -> Option<Vec<i64>> {
-    hub.reach(hub.revisions().0).await;
+    hub.wait_dispatched(hub.revisions().0).await;
     let mut revisions = Vec::new();
     let mut next = mailbox.take().await.1;
-    while next <= hub.seen() {
+    while next <= hub.dispatched() {
         let (events, _) = hub.source.next(&EventFilter::all(), next).await.unwrap()?;
         let written = events.events.iter().filter_map(|event| event.kv.as_ref());
         revisions.extend(written.map(|kv| kv.mod_revision));
-        next = events.upto + 1;
+        next = events.up_to + 1;
     }
     Some(revisions)
 }
@@ -80,32 +80,32 @@ async fn read(hub: &Hub, mailbox: &Mailbox) -> Option<Vec<i64>> {
 /// records.
 #[tokio::test]
 async fn watch_continues_across_snapshot_install() {
-    let mut here = Copy::with_puts(3);
-    let mut ahead = Copy::with_puts(50_000);
-    let hub = Arc::new(Hub::new(here.store.reader(), Duration::from_secs(1)));
+    let mut lagging = Copy::with_puts(3);
+    let mut leader = Copy::with_puts(50_000);
+    let hub = Arc::new(Hub::new(lagging.store.reader(), Duration::from_secs(1)));
     let mailbox = hub.open();
     assert!(hub.add(&EventFilter::all(), 0, &mailbox));
     tokio::spawn({
         let hub = Arc::clone(&hub);
         async move { hub.run().await }
     });
-    here.restore(&ahead);
+    lagging.restore(&leader);
     let missed: Vec<i64> = (5..=50_001).collect();
     assert_eq!(read(&hub, &mailbox).await, Some(missed));
 
     // The next snapshot has compacted some of the events that the watch needs.
     for revision in [50_002, 50_003] {
-        ahead.apply(Kind::Put(PutRequest {
+        leader.apply(Kind::Put(PutRequest {
             key: "key".into(),
             ..PutRequest::default()
         }));
-        assert_eq!(ahead.store.reader().revision(), revision);
+        assert_eq!(leader.store.reader().revision(), revision);
     }
-    ahead.apply(Kind::Compact(CompactionRequest {
+    leader.apply(Kind::Compact(CompactionRequest {
         revision: 50_003,
         physical: false,
     }));
-    here.restore(&ahead);
+    lagging.restore(&leader);
     assert_eq!(read(&hub, &mailbox).await, None);
 }
 
@@ -124,31 +124,31 @@ async fn large_response_holds_a_memory_permit() {
         ..DeleteRangeRequest::default()
     }));
     let hub = Hub::new(copy.store.reader(), Duration::from_secs(1));
-    let wanted = EventFilter {
+    let filter = EventFilter {
         puts: false,
         ..EventFilter::all()
     };
     for (prev_kv, is_large) in [(false, false), (true, true)] {
-        let wanted = EventFilter {
+        let filter = EventFilter {
             prev_kv,
-            ..wanted.clone()
+            ..filter.clone()
         };
-        let read = hub.source.next(&wanted, 2).await.unwrap();
+        let read = hub.source.next(&filter, 2).await.unwrap();
         let (events, memory) = read.expect("events should not be compacted");
-        assert_eq!((events.events.len(), events.upto), (1, 4));
+        assert_eq!((events.events.len(), events.up_to), (1, 4));
         assert_eq!(memory.is_some(), is_large);
     }
 }
 
-/// The hub dispatches revisions before it updates `seen`. In that interval, a batch of events may
+/// The hub dispatches revisions before it updates `dispatched`. In that interval, a batch of events may
 /// end at the last flushed revision, and the watch must still read the later revisions.
 #[tokio::test]
 async fn watch_reads_events_dispatched_before_seen_is_updated() {
     let mut copy = Copy::with_puts(0);
     let hub = Hub::new(copy.store.reader(), Duration::from_secs(1));
     let mailbox = hub.open();
-    let wanted = EventFilter::all();
-    assert!(hub.add(&wanted, 0, &mailbox));
+    let filter = EventFilter::all();
+    assert!(hub.add(&filter, 0, &mailbox));
     for key in ["a", "b", "c", "d", "e"] {
         copy.apply(Kind::Put(PutRequest {
             key: key.into(),
@@ -166,7 +166,7 @@ async fn watch_reads_events_dispatched_before_seen_is_updated() {
     let mut next = 2;
     while mailbox.has(0) {
         let due = mailbox.take().await;
-        let read = hub.read(&mailbox, due, &wanted, &mut next).await.unwrap();
+        let read = hub.read(&mailbox, due, &filter, &mut next).await.unwrap();
         let (events, ..) = read.expect("events should not be compacted");
         received.extend(
             events

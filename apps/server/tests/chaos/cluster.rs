@@ -30,29 +30,29 @@ pub struct Cluster {
     /// The servers by slot. A slot keeps its client port when its server is replaced.
     pub members: Vec<Member>,
     network: Network,
-    folder: PathBuf,
+    dir: PathBuf,
     /// The number of servers created so far.
-    named: usize,
+    created: usize,
 }
 
 impl Cluster {
     /// Starts five servers. The one in slot `witness`, if any, is a witness.
     pub async fn start(
-        folder: &Path,
+        dir: &Path,
         journal: Arc<Journal>,
         rng: Rng,
         witness: Option<usize>,
     ) -> Self {
         let mut network = Network::new(rng);
         let mut addresses = Vec::new();
-        for place in 0..COUNT {
-            addresses.push(address(place, free_port(), &mut network));
+        for slot in 0..COUNT {
+            addresses.push(address(slot, free_port(), &mut network));
         }
         let entries: Vec<String> = addresses.iter().map(Address::entry).collect();
         let initial_members = entries.join(",");
-        let witness = witness.map(|place| addresses[place].name.clone());
+        let witness = witness.map(|slot| addresses[slot].name.clone());
         let witness = witness.as_deref();
-        let member = |address| Member::new(address, folder, &initial_members, "new", witness);
+        let member = |address| Member::new(address, dir, &initial_members, "new", witness);
         let mut members: Vec<Member> = addresses.into_iter().map(member).collect();
         members[..SMALL_DISKS].iter_mut().for_each(Member::mount);
         members.iter_mut().for_each(Member::start);
@@ -60,51 +60,53 @@ impl Cluster {
             journal,
             members,
             network,
-            folder: folder.into(),
-            named: COUNT,
+            dir: dir.into(),
+            created: COUNT,
         };
         cluster.learn_ids().await;
         cluster
     }
 
     async fn learn_ids(&mut self) {
-        for place in 0..COUNT {
-            let peer = self.members[place].address.peer();
-            let id = eventually_async(async || match self.speaker(place).member_at(&peer).await {
-                Ok(Some(member)) => Ok(member.id),
-                _ => Err("the cluster did not start"),
+        for slot in 0..COUNT {
+            let peer = self.members[slot].address.peer();
+            let id = eventually_async(async || {
+                match self.client_for_members(slot).member_at(&peer).await {
+                    Ok(Some(member)) => Ok(member.id),
+                    _ => Err("the cluster did not start"),
+                }
             })
             .await;
-            self.members[place].id = id;
+            self.members[slot].id = id;
         }
     }
 
-    pub fn client(&self, place: usize) -> Client {
-        Client::new(&format!("127.0.0.1:{}", self.members[place].address.client))
+    pub fn client(&self, slot: usize) -> Client {
+        Client::new(&format!("127.0.0.1:{}", self.members[slot].address.client))
     }
 
     pub fn clients(&self) -> Vec<Client> {
-        (0..COUNT).map(|place| self.client(place)).collect()
+        (0..COUNT).map(|slot| self.client(slot)).collect()
     }
 
     /// Returns clients for all members that are not witnesses.
     pub fn readers(&self) -> Vec<Client> {
-        let places = (0..COUNT).filter(|place| !self.members[*place].is_witness);
-        places.map(|place| self.client(place)).collect()
+        let slots = (0..COUNT).filter(|slot| !self.members[*slot].is_witness);
+        slots.map(|slot| self.client(slot)).collect()
     }
 
     /// Returns a client that can list the members. The client connects to the server in slot
-    /// `place`, unless that server is a witness, in which case it connects to another member.
-    fn speaker(&self, place: usize) -> Client {
-        if self.members[place].is_witness {
+    /// `slot`, unless that server is a witness, in which case it connects to another member.
+    fn client_for_members(&self, slot: usize) -> Client {
+        if self.members[slot].is_witness {
             self.readers().swap_remove(0)
         } else {
-            self.client(place)
+            self.client(slot)
         }
     }
 
-    pub fn name(&self, place: usize) -> &str {
-        &self.members[place].address.name
+    pub fn name(&self, slot: usize) -> &str {
+        &self.members[slot].address.name
     }
 
     /// Returns the slot of the leader in the highest term that any server reports.
@@ -125,23 +127,23 @@ impl Cluster {
     pub fn change_links(&self, from: &[usize], to: &[usize], change: impl Fn(&mut Link)) {
         for &from in from {
             for &to in to.iter().filter(|to| **to != from) {
-                let [from, to] = [from, to].map(|place| self.members[place].address.public);
+                let [from, to] = [from, to].map(|slot| self.members[slot].address.public);
                 self.network.change(from, to, &change);
             }
         }
     }
 
-    pub fn mend_network(&self) {
-        self.network.mend();
+    pub fn heal_network(&self) {
+        self.network.heal();
     }
 
-    pub fn mend_network_after(&self, time: Duration) -> JoinHandle<()> {
-        self.network.mend_after(time)
+    pub fn heal_network_after(&self, time: Duration) -> JoinHandle<()> {
+        self.network.heal_after(time)
     }
 
     /// Clears all faults and restarts the servers that are down.
-    pub fn mend(&mut self) -> Result<(), String> {
-        self.mend_network();
+    pub fn heal(&mut self) -> Result<(), String> {
+        self.heal_network();
         for member in &mut self.members {
             if let Some(disk) = &member.disk {
                 disk.empty();
@@ -150,17 +152,17 @@ impl Cluster {
             if member.is_paused() {
                 member.resume();
             }
-            member.quick_disk();
+            member.restore_disk_speed();
         }
         self.start_all()
     }
 
     /// Restarts the servers that are down. Fails if one of them exited unexpectedly.
     pub fn start_all(&mut self) -> Result<(), String> {
-        for place in 0..COUNT {
-            self.check_member_alive(place)?;
-            if !self.members[place].runs() {
-                self.members[place].start();
+        for slot in 0..COUNT {
+            self.check_member_alive(slot)?;
+            if !self.members[slot].is_running() {
+                self.members[slot].start();
             }
         }
         Ok(())
@@ -168,14 +170,14 @@ impl Cluster {
 
     /// Fails if a server exited unexpectedly.
     pub fn check_alive(&mut self) -> Result<(), String> {
-        (0..COUNT).try_for_each(|place| self.check_member_alive(place))
+        (0..COUNT).try_for_each(|slot| self.check_member_alive(slot))
     }
 
-    fn check_member_alive(&mut self, place: usize) -> Result<(), String> {
-        match self.members[place].ended() {
+    fn check_member_alive(&mut self, slot: usize) -> Result<(), String> {
+        match self.members[slot].exit_status() {
             Some(Ok(status)) => {
-                let name = self.name(place);
-                self.journal.note(format!("{name} exited, {status}"));
+                let name = self.name(slot);
+                self.journal.record(format!("{name} exited, {status}"));
                 Ok(())
             }
             Some(Err(reason)) => Err(reason),
@@ -184,16 +186,16 @@ impl Cluster {
     }
 
     /// Waits until every server serves requests.
-    pub async fn all_serve(&mut self) -> Result<(), String> {
+    pub async fn wait_until_all_serve(&mut self) -> Result<(), String> {
         let started_at = Instant::now();
-        for place in 0..COUNT {
+        for slot in 0..COUNT {
             loop {
-                let Err(status) = self.serves(place).await else {
+                let Err(status) = self.check_serves(slot).await else {
                     break;
                 };
                 self.start_all()?;
                 if started_at.elapsed() > RECOVERY_TIMEOUT {
-                    let name = self.name(place);
+                    let name = self.name(slot);
                     return Err(format!(
                         "{name} is still unavailable after all faults were cleared: {status}"
                     ));
@@ -204,29 +206,29 @@ impl Cluster {
         Ok(())
     }
 
-    async fn serves(&self, place: usize) -> Result<(), Status> {
-        let client = self.client(place);
-        if self.members[place].is_witness {
+    async fn check_serves(&self, slot: usize) -> Result<(), Status> {
+        let client = self.client(slot);
+        if self.members[slot].is_witness {
             client.status(STATUS_TIMEOUT).await.map(drop)
         } else {
             client.get("any", STATUS_TIMEOUT).await.map(drop)
         }
     }
 
-    /// Replaces the server in slot `place` with one that has a new name and an empty disk.
-    pub async fn replace(&mut self, place: usize, by_witness: bool) -> Result<(), String> {
-        let old = self.members[place].id;
-        self.members[place].expect_exit();
-        let gone = self.with_client(place, |client| async move {
+    /// Replaces the server in slot `slot` with one that has a new name and an empty disk.
+    pub async fn replace(&mut self, slot: usize, by_witness: bool) -> Result<(), String> {
+        let old = self.members[slot].id;
+        self.members[slot].expect_exit();
+        let removed = self.with_client(slot, |client| async move {
             client.remove_member(old).await.map(drop)
         });
-        gone.await?;
-        self.members[place].kill();
-        let client = self.members[place].address.client;
-        let address = address(self.named, client, &mut self.network);
-        self.named += 1;
+        removed.await?;
+        self.members[slot].kill();
+        let client = self.members[slot].address.client;
+        let address = address(self.created, client, &mut self.network);
+        self.created += 1;
         let peer = address.peer();
-        let added = self.with_client(place, |client| {
+        let added = self.with_client(slot, |client| {
             let name = address.name.clone();
             let peer = peer.clone();
             async move {
@@ -238,12 +240,12 @@ impl Cluster {
             }
         });
         added.await?;
-        let listed = self.with_client(place, |client| {
+        let listed = self.with_client(slot, |client| {
             let peer = peer.clone();
             async move { client.member_at(&peer).await }
         });
         let id = listed.await?.ok_or("the added member is not listed")?.id;
-        let others = (0..COUNT).filter(|other| *other != place);
+        let others = (0..COUNT).filter(|other| *other != slot);
         let mut entries: Vec<String> = others
             .map(|other| self.members[other].address.entry())
             .collect();
@@ -251,28 +253,28 @@ impl Cluster {
         let name = address.name.clone();
         let cluster = entries.join(",");
         let witness = by_witness.then_some(&name[..]);
-        let mut member = Member::new(address, &self.folder, &cluster, "existing", witness);
+        let mut member = Member::new(address, &self.dir, &cluster, "existing", witness);
         member.id = id;
-        if place < SMALL_DISKS {
+        if slot < SMALL_DISKS {
             member.mount();
         }
         member.start();
-        self.members[place] = member;
+        self.members[slot] = member;
         Ok(())
     }
 
-    /// Waits until the server in slot `place` is a voter.
-    pub async fn votes(&mut self, place: usize) -> Result<(), String> {
-        let peer = self.members[place].address.peer();
+    /// Waits until the server in slot `slot` is a voter.
+    pub async fn wait_until_voter(&mut self, slot: usize) -> Result<(), String> {
+        let peer = self.members[slot].address.peer();
         let started_at = Instant::now();
         loop {
             self.check_alive()?;
-            let listed = self.speaker(place).member_at(&peer).await;
+            let listed = self.client_for_members(slot).member_at(&peer).await;
             if matches!(&listed, Ok(Some(member)) if !member.is_learner) {
                 return Ok(());
             }
             if started_at.elapsed() > RECOVERY_TIMEOUT {
-                let name = self.name(place);
+                let name = self.name(slot);
                 return Err(format!(
                     "{name} joined but did not become a voter: {listed:?}"
                 ));
@@ -282,20 +284,20 @@ impl Cluster {
     }
 
     /// Sends a request to each server in turn until the request succeeds, skipping the server in
-    /// slot `place`.
+    /// slot `slot`.
     async fn with_client<T, Reply>(
         &self,
-        place: usize,
+        slot: usize,
         send_request: impl Fn(Client) -> Reply,
     ) -> Result<T, String>
     where
         Reply: Future<Output = Result<T, Status>>,
     {
         let started_at = Instant::now();
-        let others: Vec<usize> = (0..COUNT).filter(|other| *other != place).collect();
+        let others: Vec<usize> = (0..COUNT).filter(|other| *other != slot).collect();
         for other in others.iter().cycle() {
             match send_request(self.client(*other)).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(status) if started_at.elapsed() > RECOVERY_TIMEOUT => {
                     return Err(format!("membership change failed: {status}"));
                 }

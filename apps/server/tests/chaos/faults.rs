@@ -1,4 +1,4 @@
-//! The faults that can be injected into the cluster. `Cluster::mend` clears all of them.
+//! The faults that can be injected into the cluster. `Cluster::heal` clears all of them.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ pub enum Fault {
     /// Kills one or more servers with SIGKILL.
     Kill,
     /// Kills a server repeatedly during startup.
-    KillAgain,
+    KillRepeatedly,
     KillLeader,
     /// Pauses one or two servers with SIGSTOP.
     Pause,
@@ -26,14 +26,14 @@ pub enum Fault {
     /// A partition into two halves, with one server connected to both.
     Bridge,
     /// Random links fail.
-    Holes,
-    Late,
+    RandomLinks,
+    Delay,
     Lossy,
     /// Connections break repeatedly.
-    Breaking,
+    ConnectionResets,
     /// Bits are flipped in transit.
-    Noisy,
-    Narrow,
+    BitFlips,
+    LowBandwidth,
     /// The small disks are full.
     FullDisk,
     /// Files cannot grow, so writes to the log or the store fail.
@@ -43,9 +43,9 @@ pub enum Fault {
 }
 
 /// Faults that can cause a loss of quorum.
-pub const HARD: &[Fault] = &[
+pub const OUTAGES: &[Fault] = &[
     Fault::Kill,
-    Fault::KillAgain,
+    Fault::KillRepeatedly,
     Fault::KillLeader,
     Fault::Pause,
     Fault::PauseLeader,
@@ -53,178 +53,177 @@ pub const HARD: &[Fault] = &[
     Fault::Isolate,
     Fault::OneWay,
     Fault::Bridge,
-    Fault::Holes,
+    Fault::RandomLinks,
     Fault::FullDisk,
     Fault::FailingDisk,
     Fault::SlowDisk,
 ];
 
 /// Faults that only slow the cluster down.
-pub const SOFT: &[Fault] = &[
-    Fault::Late,
+pub const DEGRADATIONS: &[Fault] = &[
+    Fault::Delay,
     Fault::Lossy,
-    Fault::Breaking,
-    Fault::Noisy,
-    Fault::Narrow,
+    Fault::ConnectionResets,
+    Fault::BitFlips,
+    Fault::LowBandwidth,
 ];
 
-const EVERYONE: [usize; COUNT] = [0, 1, 2, 3, 4];
+const ALL_SLOTS: [usize; COUNT] = [0, 1, 2, 3, 4];
 
 impl Fault {
     /// Injects the fault. Returns a description for the journal.
-    pub async fn begin(self, cluster: &mut Cluster, rng: &mut Rng) -> String {
-        let mut places = EVERYONE;
-        rng.shuffle(&mut places);
-        let one = places[0];
+    pub async fn inject(self, cluster: &mut Cluster, rng: &mut Rng) -> String {
+        let mut slots = ALL_SLOTS;
+        rng.shuffle(&mut slots);
+        let one = slots[0];
         let leader = cluster.leader().await.unwrap_or(one);
-        let prominent = if rng.bool() { leader } else { one };
-        let rest: Vec<usize> = EVERYONE
+        let target = if rng.bool() { leader } else { one };
+        let rest: Vec<usize> = ALL_SLOTS
             .into_iter()
-            .filter(|other| *other != prominent)
+            .filter(|other| *other != target)
             .collect();
         match self {
-            Self::Kill => kill(cluster, &places[..rng.usize(1..=COUNT)]),
-            Self::KillAgain => kill_again(cluster, prominent, rng).await,
+            Self::Kill => kill(cluster, &slots[..rng.usize(1..=COUNT)]),
+            Self::KillRepeatedly => kill_repeatedly(cluster, target, rng).await,
             Self::KillLeader => kill(cluster, &[leader]),
-            Self::Pause => pause(cluster, &places[..rng.usize(1..=2)]),
+            Self::Pause => pause(cluster, &slots[..rng.usize(1..=2)]),
             Self::PauseLeader => pause(cluster, &[leader]),
             Self::Split => {
-                let (few, many) = places.split_at(rng.usize(1..=2));
-                let passage = closed(rng);
-                close(cluster, few, many, passage);
-                close(cluster, many, few, passage);
+                let (minority, majority) = slots.split_at(rng.usize(1..=2));
+                let state = random_failure(rng);
+                close(cluster, minority, majority, state);
+                close(cluster, majority, minority, state);
                 format!(
-                    "{} partitioned from {}: {passage:?}",
-                    named(cluster, few),
-                    named(cluster, many)
+                    "{} partitioned from {}: {state:?}",
+                    names(cluster, minority),
+                    names(cluster, majority)
                 )
             }
             Self::Isolate => {
-                let passage = closed(rng);
-                close(cluster, &[prominent], &rest, passage);
-                close(cluster, &rest, &[prominent], passage);
-                format!("{} isolated: {passage:?}", cluster.name(prominent))
+                let state = random_failure(rng);
+                close(cluster, &[target], &rest, state);
+                close(cluster, &rest, &[target], state);
+                format!("{} isolated: {state:?}", cluster.name(target))
             }
-            Self::OneWay => one_way(cluster, prominent, &rest, rng),
+            Self::OneWay => one_way(cluster, target, &rest, rng),
             Self::Bridge => {
-                let left = &places[1..3];
-                let right = &places[3..];
-                let passage = closed(rng);
-                close(cluster, left, right, passage);
-                close(cluster, right, left, passage);
-                let left = named(cluster, left);
-                let right = named(cluster, right);
+                let left = &slots[1..3];
+                let right = &slots[3..];
+                let state = random_failure(rng);
+                close(cluster, left, right, state);
+                close(cluster, right, left, state);
+                let left = names(cluster, left);
+                let right = names(cluster, right);
                 format!(
-                    "only {} reaches both {left} and {right}: {passage:?}",
+                    "only {} reaches both {left} and {right}: {state:?}",
                     cluster.name(one)
                 )
             }
-            Self::Holes => holes(cluster, rng),
+            Self::RandomLinks => fail_random_links(cluster, rng),
             Self::FullDisk => fill(cluster),
-            Self::FailingDisk => limit_files(cluster, prominent, rng),
+            Self::FailingDisk => limit_files(cluster, target, rng),
             Self::SlowDisk => {
                 let by = Duration::from_millis(rng.u64(5..=1_000));
-                cluster.members[prominent].slow_disk(by);
-                format!("syncs on {} delayed by {by:?}", cluster.name(prominent))
+                cluster.members[target].slow_disk(by);
+                format!("syncs on {} delayed by {by:?}", cluster.name(target))
             }
-            Self::Late | Self::Lossy | Self::Breaking | Self::Noisy | Self::Narrow => {
-                self.worsen(cluster, &places, rng)
-            }
+            Self::Delay
+            | Self::Lossy
+            | Self::ConnectionResets
+            | Self::BitFlips
+            | Self::LowBandwidth => self.degrade(cluster, &slots, rng),
         }
     }
 
     /// Degrades all links from some servers.
-    fn worsen(self, cluster: &Cluster, places: &[usize], rng: &mut Rng) -> String {
-        let from = &places[..rng.usize(1..=COUNT)];
+    fn degrade(self, cluster: &Cluster, slots: &[usize], rng: &mut Rng) -> String {
+        let from = &slots[..rng.usize(1..=COUNT)];
         let journal = &cluster.journal;
         journal.degraded_at.get_or_init(|| journal.elapsed());
-        let mut worse = Link::default();
+        let mut degraded = Link::default();
         match self {
-            Self::Late => {
+            Self::Delay => {
                 // Keep the round-trip time below the election timeout, so that the cluster can keep
                 // a stable leader.
-                let least = rng.u64(..50);
-                worse.delay_ms = (least, least + rng.u64(..100));
+                let min = rng.u64(..50);
+                degraded.delay_ms = (min, min + rng.u64(..100));
             }
-            Self::Lossy => worse.lost_permille = rng.u64(10..=100),
-            Self::Breaking => worse.broken_permille = rng.u64(1..=50),
-            Self::Noisy => worse.flipped_permille = rng.u64(1..=50),
-            _ => worse.bytes_per_second = Some(rng.u64(16..=256) << 10),
+            Self::Lossy => degraded.lost_permille = rng.u64(10..=100),
+            Self::ConnectionResets => degraded.broken_permille = rng.u64(1..=50),
+            Self::BitFlips => degraded.flipped_permille = rng.u64(1..=50),
+            _ => degraded.bytes_per_second = Some(rng.u64(16..=256) << 10),
         }
         // Preserve the link state, which another fault may have set.
-        cluster.change_links(from, &EVERYONE, |link| {
+        cluster.change_links(from, &ALL_SLOTS, |link| {
             *link = Link {
-                passage: link.passage,
-                ..worse
+                state: link.state,
+                ..degraded
             };
         });
         format!(
-            "links from {} degraded ({self:?}): {worse:?}",
-            named(cluster, from)
+            "links from {} degraded ({self:?}): {degraded:?}",
+            names(cluster, from)
         )
     }
 }
 
-fn named(cluster: &Cluster, places: &[usize]) -> String {
-    let names: Vec<&str> = places.iter().map(|place| cluster.name(*place)).collect();
+fn names(cluster: &Cluster, slots: &[usize]) -> String {
+    let names: Vec<&str> = slots.iter().map(|slot| cluster.name(*slot)).collect();
     names.join("+")
 }
 
-fn closed(rng: &mut Rng) -> LinkState {
-    *rng.choice(&[LinkState::Held, LinkState::Held, LinkState::Refused])
+fn random_failure(rng: &mut Rng) -> LinkState {
+    *rng.choice(&[LinkState::Stalled, LinkState::Stalled, LinkState::Closed])
         .unwrap()
 }
 
-fn close(cluster: &Cluster, from: &[usize], to: &[usize], passage: LinkState) {
-    cluster.change_links(from, to, |link| link.passage = passage);
+fn close(cluster: &Cluster, from: &[usize], to: &[usize], state: LinkState) {
+    cluster.change_links(from, to, |link| link.state = state);
 }
 
-fn kill(cluster: &mut Cluster, places: &[usize]) -> String {
-    for place in places {
-        cluster.members[*place].kill();
+fn kill(cluster: &mut Cluster, slots: &[usize]) -> String {
+    for slot in slots {
+        cluster.members[*slot].kill();
     }
-    format!("{} killed", named(cluster, places))
+    format!("{} killed", names(cluster, slots))
 }
 
-async fn kill_again(cluster: &mut Cluster, place: usize, rng: &mut Rng) -> String {
+async fn kill_repeatedly(cluster: &mut Cluster, slot: usize, rng: &mut Rng) -> String {
     let times = rng.u64(2..=4);
     for _ in 0..times {
-        let member = &mut cluster.members[place];
+        let member = &mut cluster.members[slot];
         member.kill();
         member.start();
         tokio::time::sleep(Duration::from_millis(rng.u64(..150))).await;
     }
-    format!(
-        "{} killed {times} times during startup",
-        cluster.name(place)
-    )
+    format!("{} killed {times} times during startup", cluster.name(slot))
 }
 
-fn pause(cluster: &mut Cluster, places: &[usize]) -> String {
-    for place in places {
-        cluster.members[*place].pause();
+fn pause(cluster: &mut Cluster, slots: &[usize]) -> String {
+    for slot in slots {
+        cluster.members[*slot].pause();
     }
-    format!("{} paused", named(cluster, places))
+    format!("{} paused", names(cluster, slots))
 }
 
 /// Holds back all traffic in one direction. Connections stay open.
 fn one_way(cluster: &Cluster, one: usize, rest: &[usize], rng: &mut Rng) -> String {
     let name = cluster.name(one);
     if rng.bool() {
-        close(cluster, &[one], rest, LinkState::Held);
+        close(cluster, &[one], rest, LinkState::Stalled);
         format!("{name} can receive but not send")
     } else {
-        close(cluster, rest, &[one], LinkState::Held);
+        close(cluster, rest, &[one], LinkState::Stalled);
         format!("{name} can send but not receive")
     }
 }
 
-fn holes(cluster: &Cluster, rng: &mut Rng) -> String {
+fn fail_random_links(cluster: &Cluster, rng: &mut Rng) -> String {
     let mut closed = Vec::new();
-    for from in EVERYONE {
-        for to in EVERYONE.into_iter().filter(|to| *to != from) {
+    for from in ALL_SLOTS {
+        for to in ALL_SLOTS.into_iter().filter(|to| *to != from) {
             if rng.f64() < 0.3 {
-                close(cluster, &[from], &[to], LinkState::Held);
+                close(cluster, &[from], &[to], LinkState::Stalled);
                 closed.push(format!("{}->{}", cluster.name(from), cluster.name(to)));
             }
         }
@@ -246,8 +245,8 @@ fn fill(cluster: &mut Cluster) -> String {
     format!("small disks filled: {}", full.join("+"))
 }
 
-fn limit_files(cluster: &mut Cluster, place: usize, rng: &mut Rng) -> String {
-    let member = &mut cluster.members[place];
+fn limit_files(cluster: &mut Cluster, slot: usize, rng: &mut Rng) -> String {
+    let member = &mut cluster.members[slot];
     let bytes = if rng.bool() {
         // With this limit, either the store cannot grow or no new log segment can be created.
         member.largest_file()
@@ -258,6 +257,6 @@ fn limit_files(cluster: &mut Cluster, place: usize, rng: &mut Rng) -> String {
     member.limit_files(bytes);
     format!(
         "{} cannot write files beyond {bytes} bytes",
-        cluster.name(place)
+        cluster.name(slot)
     )
 }

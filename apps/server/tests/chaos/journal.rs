@@ -27,7 +27,7 @@ impl Journal {
         self.started_at.elapsed()
     }
 
-    pub fn note(&self, line: impl Into<String>) {
+    pub fn record(&self, line: impl Into<String>) {
         let mut lines = self.lines.lock();
         lines.push((self.elapsed(), line.into()));
     }

@@ -18,15 +18,15 @@ pub enum LinkState {
     Open,
     /// Data is held back until the link is restored. The data then arrives late but in order, as it
     /// would with TCP.
-    Held,
+    Stalled,
     /// Existing and new connections are closed.
-    Refused,
+    Closed,
 }
 
 /// The quality of the connection from one server to another, in one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Link {
-    pub passage: LinkState,
+    pub state: LinkState,
     /// The range of delays for each chunk.
     pub delay_ms: (u64, u64),
     /// The fraction of chunks that are lost and retransmitted, in thousandths. A retransmission
@@ -52,7 +52,7 @@ impl Links {
         change(self.0.entry((from, to)).or_default());
     }
 
-    pub fn mend(&mut self) {
+    pub fn heal(&mut self) {
         self.0.clear();
     }
 }
@@ -71,21 +71,21 @@ impl LinkWatch {
     }
 
     /// Waits until the link refuses connections.
-    pub async fn refused(mut self) {
-        self.becomes(LinkState::Refused).await;
+    pub async fn closed(mut self) {
+        self.wait_for(LinkState::Closed).await;
     }
 
     /// Waits until the link is open.
     pub async fn opened(&mut self) {
-        self.becomes(LinkState::Open).await;
+        self.wait_for(LinkState::Open).await;
     }
 
-    async fn becomes(&mut self, passage: LinkState) {
+    async fn wait_for(&mut self, state: LinkState) {
         let from = self.from;
         let to = self.to;
-        let is_so = |links: &Links| links.get(from, to).passage == passage;
+        let has_state = |links: &Links| links.get(from, to).state == state;
         // This cannot fail, because the network outlives its connections.
-        drop(self.links.wait_for(is_so).await);
+        drop(self.links.wait_for(has_state).await);
     }
 
     fn link(&self) -> Link {
@@ -95,35 +95,39 @@ impl LinkWatch {
 
 /// The data in one direction of a connection.
 pub struct Flow {
-    way: LinkWatch,
+    link: LinkWatch,
     rng: Rng,
     /// The arrival time of the previous chunk. Later chunks must not arrive before this time.
     last: Instant,
 }
 
 impl Flow {
-    pub fn new(way: LinkWatch, rng: Rng) -> Self {
+    pub fn new(watch: LinkWatch, rng: Rng) -> Self {
         let last = Instant::now();
-        Self { way, rng, last }
+        Self {
+            link: watch,
+            rng,
+            last,
+        }
     }
 
     /// Applies the link's faults to a chunk and returns its arrival time. Fails if the chunk breaks
     /// the connection.
-    pub fn carry(&mut self, chunk: &mut [u8]) -> io::Result<Instant> {
-        let link = self.way.link();
+    pub fn forward(&mut self, chunk: &mut [u8]) -> io::Result<Instant> {
+        let link = self.link.link();
         if self.rng.u64(..1000) < link.broken_permille {
             return Err(io::ErrorKind::ConnectionReset.into());
         }
         if !chunk.is_empty() && self.rng.u64(..1000) < link.flipped_permille {
-            let place = self.rng.usize(..chunk.len());
-            chunk[place] ^= 1 << self.rng.u64(..8);
+            let slot = self.rng.usize(..chunk.len());
+            chunk[slot] ^= 1 << self.rng.u64(..8);
         }
-        let mut late = self.rng.u64(link.delay_ms.0..=link.delay_ms.1);
+        let mut delay_ms = self.rng.u64(link.delay_ms.0..=link.delay_ms.1);
         if self.rng.u64(..1000) < link.lost_permille {
-            late += self.rng.u64(RETRANSMISSION_MS.0..=RETRANSMISSION_MS.1);
+            delay_ms += self.rng.u64(RETRANSMISSION_MS.0..=RETRANSMISSION_MS.1);
         }
-        let arrives = Instant::now() + Duration::from_millis(late);
-        self.last = self.last.max(arrives) + transfer_time(&link, chunk.len());
+        let arrives_at = Instant::now() + Duration::from_millis(delay_ms);
+        self.last = self.last.max(arrives_at) + transfer_time(&link, chunk.len());
         Ok(self.last)
     }
 }

@@ -32,47 +32,43 @@ use common::temp_dir;
 use journal::Journal;
 use nemesis::Nemesis;
 use settings::Settings;
-use verdict::judge;
+use verdict::verify;
 use workload::Workload;
 
 /// The timeout for recovery and all checks after the last fault.
-const AFTERWARDS: Duration = Duration::from_secs(240);
+const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(240);
 
 #[test]
 fn five_servers_stay_linearizable_under_faults() {
     let settings = Settings::from_environment();
-    let folder = temp_dir();
+    let dir = temp_dir();
     let journal = Arc::new(Journal::new());
-    let run = run(&settings, &folder, &journal);
+    let run = run(&settings, &dir, &journal);
     let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
-    let bound = settings.time + AFTERWARDS;
-    let ended = runtime.block_on(async { tokio::time::timeout(bound, run).await });
+    let timeout = settings.time + VERIFICATION_TIMEOUT;
+    let result = runtime.block_on(async { tokio::time::timeout(timeout, run).await });
     runtime.shutdown_background();
-    let ended = ended.unwrap_or_else(|_| Err(format!("test timed out after {bound:?}")));
-    match ended {
-        Ok(seen) => println!("{journal}\nseed {}: {seen}", settings.seed),
+    let result = result.unwrap_or_else(|_| Err(format!("test timed out after {timeout:?}")));
+    match result {
+        Ok(summary) => println!("{journal}\nseed {}: {summary}", settings.seed),
         Err(reason) => {
-            let kept = folder.keep();
+            let logs = dir.keep();
             let command = settings.command();
             panic!(
                 "injected faults:\n{journal}\n{reason}\n\nserver logs: {}\nto reproduce: \
                  {command}\n",
-                kept.display()
+                logs.display()
             )
         }
     }
 }
 
-async fn run(
-    settings: &Settings,
-    folder: &TempDir,
-    journal: &Arc<Journal>,
-) -> Result<String, String> {
+async fn run(settings: &Settings, dir: &TempDir, journal: &Arc<Journal>) -> Result<String, String> {
     let mut rng = Rng::with_seed(settings.seed);
     let witness = rng.bool().then(|| rng.usize(..COUNT));
-    let cluster = Cluster::start(folder.path(), Arc::clone(journal), rng.fork(), witness).await;
-    if let Some(place) = witness {
-        journal.note(format!("{} is a witness", cluster.name(place)));
+    let cluster = Cluster::start(dir.path(), Arc::clone(journal), rng.fork(), witness).await;
+    if let Some(slot) = witness {
+        journal.record(format!("{} is a witness", cluster.name(slot)));
     }
     let workload = Workload::start(&cluster.clients(), journal, &mut rng);
     let mut nemesis = Nemesis::new(cluster, rng.fork());
@@ -81,7 +77,7 @@ async fn run(
     nemesis.recover_all().await?;
     let observations = workload.stop().await;
     let counts = observations.counts;
-    let seen = clients.judge(&nemesis.cluster).await?;
-    judge(&nemesis.cluster, observations).await?;
-    Ok(format!("{counts:?}, {seen}"))
+    let summary = clients.verify(&nemesis.cluster).await?;
+    verify(&nemesis.cluster, observations).await?;
+    Ok(format!("{counts:?}, {summary}"))
 }

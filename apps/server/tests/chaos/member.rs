@@ -53,9 +53,9 @@ pub struct Member {
     process: Process,
     /// The `strace` process that delays the server's syncs.
     tracer: Option<Child>,
-    folder: PathBuf,
+    dir: PathBuf,
     /// Whether the server is expected to exit because of a fault.
-    may_end: bool,
+    may_exit: bool,
     is_paused: bool,
 }
 
@@ -64,13 +64,13 @@ impl Member {
     /// `--initial-cluster` and `--initial-cluster-state`, and `witness` is the name of the witness.
     pub fn new(
         address: Address,
-        folder: &Path,
+        dir: &Path,
         cluster: &str,
         state: &str,
         witness: Option<&str>,
     ) -> Self {
-        let folder = folder.join(&address.name);
-        let data = folder.join("data");
+        let dir = dir.join(&address.name);
+        let data = dir.join("data");
         fs::create_dir_all(&data).expect("temp dir should be writable");
         let flags = MemberFlags {
             client_url: &format!("http://127.0.0.1:{}", address.client),
@@ -101,28 +101,32 @@ impl Member {
             id: 0,
             is_witness,
             disk: None,
-            process: Process::new("sh", args, Some(folder.join("log"))),
+            process: Process::new("sh", args, Some(dir.join("log"))),
             tracer: None,
-            folder,
-            may_end: false,
+            dir,
+            may_exit: false,
             is_paused: false,
         }
     }
 
     /// Mounts a small disk on the data directory, if permitted.
     pub fn mount(&mut self) {
-        self.disk = Disk::at(&self.folder.join("data"), MOUNT_OPTIONS);
+        self.disk = Disk::at(&self.dir.join("data"), MOUNT_OPTIONS);
     }
 
     pub fn start(&mut self) {
-        assert!(!self.runs(), "{} is already running", self.address.name);
+        assert!(
+            !self.is_running(),
+            "{} is already running",
+            self.address.name
+        );
         // Use a separate process group, so that the kernel resumes a paused server when the test
         // exits, and the server can then exit too.
         self.process.start_with(|command| command.process_group(0));
-        self.may_end = false;
+        self.may_exit = false;
     }
 
-    pub fn runs(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.process.is_running()
     }
 
@@ -139,16 +143,16 @@ impl Member {
     /// Stops the server with SIGTERM. If the server does not exit in time, kills it and returns an
     /// error.
     pub async fn stop(&mut self) -> Result<(), String> {
-        if !self.runs() {
+        if !self.is_running() {
             // The server already exited because its disk failed.
             return Ok(());
         }
-        self.may_end = true;
+        self.may_exit = true;
         self.process.request_stop();
         let started_at = Instant::now();
         while started_at.elapsed() < STOP_TIMEOUT {
-            if let Some(ended) = self.ended() {
-                return ended.map(drop);
+            if let Some(status) = self.exit_status() {
+                return status.map(drop);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -158,14 +162,14 @@ impl Member {
     }
 
     pub fn pause(&mut self) {
-        if self.runs() {
+        if self.is_running() {
             self.process.pause();
         }
         self.is_paused = true;
     }
 
     pub fn resume(&mut self) {
-        if self.runs() {
+        if self.is_running() {
             self.process.resume();
         }
         self.is_paused = false;
@@ -173,7 +177,7 @@ impl Member {
 
     /// Limits the server's file size to `bytes`, so that writes beyond it fail.
     pub fn limit_files(&mut self, bytes: u64) {
-        self.may_end = true;
+        self.may_exit = true;
         self.set_limit(Some(bytes));
     }
 
@@ -184,7 +188,7 @@ impl Member {
 
     /// Delays each sync by `by`, if tracing processes is permitted.
     pub fn slow_disk(&mut self, by: Duration) {
-        if !self.runs() {
+        if !self.is_running() {
             return;
         }
         let inject = format!("inject=fdatasync,fsync:delay_enter={}", by.as_micros());
@@ -204,7 +208,7 @@ impl Member {
     }
 
     /// Stops delaying syncs.
-    pub fn quick_disk(&mut self) {
+    pub fn restore_disk_speed(&mut self) {
         if let Some(mut tracer) = self.tracer.take() {
             // On SIGTERM, `strace` detaches from the server.
             let _ = kill_process(Pid::from_child(&tracer), Signal::TERM);
@@ -217,7 +221,7 @@ impl Member {
             current: bytes,
             maximum: None,
         };
-        if self.runs() {
+        if self.is_running() {
             // This fails if the process has just exited.
             let _ = prlimit(Some(self.process.pid()), Resource::Fsize, limit);
         }
@@ -226,18 +230,18 @@ impl Member {
     /// Marks the current server process as expected to exit, because its disk is about to fail or
     /// the member is being removed.
     pub fn expect_exit(&mut self) {
-        self.may_end = true;
+        self.may_exit = true;
     }
 
     /// Returns the exit status if the server has exited, or an error if the exit was unexpected.
-    pub fn ended(&mut self) -> Option<Result<ExitStatus, String>> {
-        if !self.runs() {
+    pub fn exit_status(&mut self) -> Option<Result<ExitStatus, String>> {
+        if !self.is_running() {
             return None;
         }
         let status = self.process.exit_status()?;
         self.is_paused = false;
         // No fault may cause a panic, so the exit code must be 0 or 1.
-        if self.may_end && status.code().is_some_and(|code| code < 2) {
+        if self.may_exit && status.code().is_some_and(|code| code < 2) {
             return Some(Ok(status));
         }
         let name = &self.address.name;
@@ -255,8 +259,8 @@ impl Member {
 
     /// Returns the size of its largest file.
     pub fn largest_file(&self) -> u64 {
-        fn largest(folder: &Path) -> u64 {
-            let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+        fn largest(dir: &Path) -> u64 {
+            let entries = fs::read_dir(dir).into_iter().flatten().flatten();
             let sizes = entries.map(|entry| match entry.metadata() {
                 Ok(metadata) if metadata.is_dir() => largest(&entry.path()),
                 Ok(metadata) => metadata.len(),
@@ -264,13 +268,13 @@ impl Member {
             });
             sizes.max().unwrap_or(0)
         }
-        largest(&self.folder)
+        largest(&self.dir)
     }
 }
 
 impl Drop for Member {
     fn drop(&mut self) {
         self.kill();
-        self.quick_disk();
+        self.restore_disk_speed();
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fastrand::Rng;
 
 use crate::cluster::{COUNT, Cluster};
-use crate::faults::{Fault, HARD, SOFT};
+use crate::faults::{DEGRADATIONS, Fault, OUTAGES};
 
 const HOLD_MS: (u64, u64) = (300, 5_000);
 const QUIET_MS: (u64, u64) = (200, 1_500);
@@ -55,8 +55,8 @@ impl Nemesis {
             self.wait(QUIET_MS).await;
             self.cluster.check_alive()?;
             if self.rounds.is_multiple_of(ROUNDS_PER_CHECK) {
-                self.cluster.all_serve().await?;
-                self.note("all servers are available");
+                self.cluster.wait_until_all_serve().await?;
+                self.record("all servers are available");
             }
         }
         Ok(())
@@ -64,40 +64,40 @@ impl Nemesis {
 
     /// Clears all faults and waits until every server is available.
     pub async fn recover_all(&mut self) -> Result<(), String> {
-        self.note("fault injection finished");
-        self.cluster.mend()?;
-        self.cluster.all_serve().await
+        self.record("fault injection finished");
+        self.cluster.heal()?;
+        self.cluster.wait_until_all_serve().await
     }
 
     async fn faults(&mut self) -> Result<(), String> {
-        let hard = *self.rng.choice(HARD).unwrap();
-        self.begin(hard).await;
+        let outage = *self.rng.choice(OUTAGES).unwrap();
+        self.inject(outage).await;
         if self.rng.f64() < 0.4 {
             let other = if self.rng.bool() {
-                *self.rng.choice(HARD).unwrap()
+                *self.rng.choice(OUTAGES).unwrap()
             } else {
-                *self.rng.choice(SOFT).unwrap()
+                *self.rng.choice(DEGRADATIONS).unwrap()
             };
             self.wait((0, 1_000)).await;
-            self.begin(other).await;
+            self.inject(other).await;
         }
         self.wait(HOLD_MS).await;
-        self.note("mended");
-        self.cluster.mend()
+        self.record("mended");
+        self.cluster.heal()
     }
 
-    async fn begin(&mut self, fault: Fault) {
-        let what = fault.begin(&mut self.cluster, &mut self.rng).await;
-        self.note(&what);
+    async fn inject(&mut self, fault: Fault) {
+        let description = fault.inject(&mut self.cluster, &mut self.rng).await;
+        self.record(&description);
     }
 
     async fn task(&mut self) -> Result<(), String> {
-        let soft = self.rng.f64() < 0.6;
-        if soft {
-            let fault = *self.rng.choice(SOFT).unwrap();
-            self.begin(fault).await;
+        let is_degraded = self.rng.f64() < 0.6;
+        if is_degraded {
+            let fault = *self.rng.choice(DEGRADATIONS).unwrap();
+            self.inject(fault).await;
         }
-        let better = self.cluster.mend_network_after(DEGRADED_TIME_MAX);
+        let healing = self.cluster.heal_network_after(DEGRADED_TIME_MAX);
         // Rotate through the tasks, so that even a short run covers all of them.
         self.tasks += 1;
         let task = [Task::Replace, Task::RollingRestart, Task::MoveLeader];
@@ -106,8 +106,8 @@ impl Nemesis {
             Task::RollingRestart => self.rolling_restart().await?,
             Task::Replace => self.replace().await?,
         }
-        better.abort();
-        self.cluster.mend()
+        healing.abort();
+        self.cluster.heal()
     }
 
     /// Tries to transfer leadership. The result is ignored, since a lossy network may prevent the
@@ -122,7 +122,7 @@ impl Nemesis {
             let moved = self.cluster.client(leader).move_leader(id).await;
             let from = self.cluster.name(leader);
             let to = self.cluster.name(to);
-            self.note(&match moved {
+            self.record(&match moved {
                 Ok(()) => format!("{from} transferred leadership to {to}"),
                 Err(status) => format!(
                     "{from} failed to transfer leadership to {to}: {}",
@@ -133,47 +133,50 @@ impl Nemesis {
     }
 
     async fn rolling_restart(&mut self) -> Result<(), String> {
-        let orderly = self.rng.bool();
-        for place in 0..COUNT {
-            if orderly {
-                self.cluster.members[place].stop().await?
+        let is_graceful = self.rng.bool();
+        for slot in 0..COUNT {
+            if is_graceful {
+                self.cluster.members[slot].stop().await?
             } else {
-                self.cluster.members[place].kill()
+                self.cluster.members[slot].kill()
             }
-            let how = if orderly { "stopped" } else { "killed" };
+            let action = if is_graceful { "stopped" } else { "killed" };
             self.wait((0, 300)).await;
-            self.cluster.members[place].start();
-            self.note(&format!("{} {how} and restarted", self.cluster.name(place)));
+            self.cluster.members[slot].start();
+            self.record(&format!(
+                "{} {action} and restarted",
+                self.cluster.name(slot)
+            ));
             self.wait((0, 600)).await;
         }
         Ok(())
     }
 
     async fn replace(&mut self) -> Result<(), String> {
-        let place = self.rng.usize(..COUNT);
-        let old = self.cluster.name(place).to_owned();
+        let slot = self.rng.usize(..COUNT);
+        let old = self.cluster.name(slot).to_owned();
         if self.rng.bool() {
-            self.cluster.members[place].kill();
-            self.note(&format!("{old} killed"));
+            self.cluster.members[slot].kill();
+            self.record(&format!("{old} killed"));
         }
-        let mut others = (0..COUNT).filter(|other| *other != place);
+        let mut others = (0..COUNT).filter(|other| *other != slot);
         let has_witness = others.any(|other| self.cluster.members[other].is_witness);
         let by_witness = self.rng.bool() && !has_witness;
-        let part = if by_witness { " by a witness" } else { "" };
-        self.note(&format!("{old} is being replaced{part}"));
-        self.cluster.replace(place, by_witness).await?;
-        self.note(&format!("{} is joining", self.cluster.name(place)));
-        self.cluster.votes(place).await?;
-        self.note(&format!("{} is a voter", self.cluster.name(place)));
+        let suffix = if by_witness { " by a witness" } else { "" };
+        self.record(&format!("{old} is being replaced{suffix}"));
+        self.cluster.replace(slot, by_witness).await?;
+        self.record(&format!("{} is joining", self.cluster.name(slot)));
+        self.cluster.wait_until_voter(slot).await?;
+        self.record(&format!("{} is a voter", self.cluster.name(slot)));
         Ok(())
     }
 
-    async fn wait(&mut self, (least, most): (u64, u64)) {
-        let time = self.rng.u64(least..=most);
+    async fn wait(&mut self, (min, max): (u64, u64)) {
+        let time = self.rng.u64(min..=max);
         tokio::time::sleep(Duration::from_millis(time)).await;
     }
 
-    fn note(&self, line: &str) {
-        self.cluster.journal.note(line);
+    fn record(&self, line: &str) {
+        self.cluster.journal.record(line);
     }
 }

@@ -78,16 +78,16 @@ impl Network {
     }
 
     /// Clears all network faults.
-    pub fn mend(&self) {
-        self.links.send_modify(Links::mend);
+    pub fn heal(&self) {
+        self.links.send_modify(Links::heal);
     }
 
     /// Clears all network faults after `time`, unless the task is aborted.
-    pub fn mend_after(&self, time: Duration) -> JoinHandle<()> {
+    pub fn heal_after(&self, time: Duration) -> JoinHandle<()> {
         let links = Arc::clone(&self.links);
         tokio::spawn(async move {
             tokio::time::sleep(time).await;
-            links.send_modify(Links::mend);
+            links.send_modify(Links::heal);
         })
     }
 }
@@ -106,42 +106,48 @@ async fn relay(
     for stream in [&dialer, &acceptor] {
         stream.set_nodelay(true)?;
     }
-    let there = LinkWatch::new(from, to, links.clone());
-    let back = LinkWatch::new(to, from, links);
+    let outbound = LinkWatch::new(from, to, links.clone());
+    let inbound = LinkWatch::new(to, from, links);
     let (dialer_greeting, to_dialer) = dialer.into_split();
     let (acceptor_greeting, to_acceptor) = acceptor.into_split();
-    let asks = Flow::new(there.clone(), rng.fork());
-    let answers = Flow::new(back.clone(), rng.fork());
-    let asking = carry(greeting, dialer_greeting, asks, to_acceptor, there.clone());
-    let answering = carry(
+    let requests = Flow::new(outbound.clone(), rng.fork());
+    let responses = Flow::new(inbound.clone(), rng.fork());
+    let sending = forward(
+        greeting,
+        dialer_greeting,
+        requests,
+        to_acceptor,
+        outbound.clone(),
+    );
+    let receiving = forward(
         Vec::new(),
         acceptor_greeting,
-        answers,
+        responses,
         to_dialer,
-        back.clone(),
+        inbound.clone(),
     );
     tokio::select! {
-        () = there.refused() => Ok(()),
-        () = back.refused() => Ok(()),
-        ended = asking => ended,
-        ended = answering => ended,
+        () = outbound.closed() => Ok(()),
+        () = inbound.closed() => Ok(()),
+        ended = sending => ended,
+        ended = receiving => ended,
     }
 }
 
 /// Forwards data in one direction until one end closes the connection or a fault breaks it.
-async fn carry(
+async fn forward(
     first: Vec<u8>,
     mut from: OwnedReadHalf,
     mut flow: Flow,
     mut to: OwnedWriteHalf,
-    mut way: LinkWatch,
+    mut watch: LinkWatch,
 ) -> io::Result<()> {
     let (sender, mut receiver) = mpsc::channel::<(Instant, Vec<u8>)>(CHUNKS_MAX);
     let read = async move {
         let mut chunk = first;
         loop {
-            let arrives = flow.carry(&mut chunk)?;
-            if sender.send((arrives, chunk)).await.is_err() {
+            let arrives_at = flow.forward(&mut chunk)?;
+            if sender.send((arrives_at, chunk)).await.is_err() {
                 return Ok(());
             }
             chunk = vec![0; CHUNK_BYTES_MAX];
@@ -154,9 +160,9 @@ async fn carry(
         }
     };
     let write = async {
-        while let Some((arrives, chunk)) = receiver.recv().await {
-            sleep_until(arrives).await;
-            way.opened().await;
+        while let Some((arrives_at, chunk)) = receiver.recv().await {
+            sleep_until(arrives_at).await;
+            watch.opened().await;
             to.write_all(&chunk).await?;
         }
         Ok(())
@@ -181,18 +187,18 @@ impl Servers {
         if let Some(server) = known {
             return Ok(server);
         }
-        let mut welcomes = JoinSet::new();
+        let mut handshakes = JoinSet::new();
         for (server, target) in self.targets.lock().clone() {
             let greeting = greeting.to_vec();
-            welcomes.spawn(async move {
+            handshakes.spawn(async move {
                 let mut stream = TcpStream::connect(target).await?;
                 stream.write_all(&greeting).await?;
-                let welcome = read_handshake(&mut stream).await?;
-                io::Result::Ok((server, endpoint_at(&welcome, HEAD_BYTES + 1)?))
+                let handshake = read_handshake(&mut stream).await?;
+                io::Result::Ok((server, endpoint_at(&handshake, HEAD_BYTES + 1)?))
             });
         }
-        while let Some(welcome) = welcomes.join_next().await {
-            if let Some((server, _)) = welcome?.ok().filter(|(_, id)| *id == endpoint) {
+        while let Some(handshake) = handshakes.join_next().await {
+            if let Some((server, _)) = handshake?.ok().filter(|(_, id)| *id == endpoint) {
                 self.endpoints.lock().insert(endpoint, server);
                 return Ok(server);
             }

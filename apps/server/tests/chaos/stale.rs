@@ -27,26 +27,27 @@ fn stale_read_is_detected() {
 }
 
 async fn scenario() {
-    let folder = temp_dir();
+    let dir = temp_dir();
     let journal = Arc::new(Journal::new());
-    let cluster =
-        Cluster::start(folder.path(), Arc::clone(&journal), Rng::with_seed(0), None).await;
+    let cluster = Cluster::start(dir.path(), Arc::clone(&journal), Rng::with_seed(0), None).await;
     let leader = cluster
         .leader()
         .await
         .expect("cluster should have a leader");
     let other = (leader + 1) % COUNT;
-    let cut_off = (leader + 2) % COUNT;
+    let partitioned = (leader + 2) % COUNT;
     let recorder = Recorder { cluster, journal };
     let mut history = vec![recorder.call(other, Call::Put { value: 1 }).await];
-    history.push(recorder.call(cut_off, Call::Get).await);
-    let rest: Vec<usize> = (0..COUNT).filter(|place| *place != cut_off).collect();
+    history.push(recorder.call(partitioned, Call::Get).await);
+    let rest: Vec<usize> = (0..COUNT).filter(|slot| *slot != partitioned).collect();
     let cluster = &recorder.cluster;
-    cluster.change_links(&rest, &[cut_off], |link| link.passage = LinkState::Held);
+    cluster.change_links(&rest, &[partitioned], |link| {
+        link.state = LinkState::Stalled
+    });
     history.push(recorder.call(other, Call::Put { value: 2 }).await);
     history.push(recorder.call(other, Call::Get).await);
     check(history.clone()).expect("history should be linearizable so far");
-    history.push(recorder.get_local(cut_off).await);
+    history.push(recorder.get_local(partitioned).await);
     let violation = check(history).expect_err("stale read should be rejected");
     assert_eq!(violation.at, 4, "{violation}");
 }
@@ -58,38 +59,38 @@ struct Recorder {
 
 impl Recorder {
     /// Sends a request and waits for the response.
-    async fn call(&self, place: usize, call: Call) -> Operation {
-        let called = self.journal.elapsed();
-        let answer = self.store(place).call(KEY, call, true).await;
-        let StoreResponse::Done(found) = answer else {
-            panic!("{call} at {place}: {answer:?}");
+    async fn call(&self, slot: usize, call: Call) -> Operation {
+        let invoked_at = self.journal.elapsed();
+        let response = self.store(slot).call(KEY, call, true).await;
+        let StoreResponse::Applied(found) = response else {
+            panic!("{call} at {slot}: {response:?}");
         };
-        self.operation(place, call, called, found)
+        self.operation(slot, call, invoked_at, found)
     }
 
-    async fn get_local(&self, place: usize) -> Operation {
-        let called = self.journal.elapsed();
-        let found = self.store(place).get_local(KEY).await;
+    async fn get_local(&self, slot: usize) -> Operation {
+        let invoked_at = self.journal.elapsed();
+        let found = self.store(slot).get_local(KEY).await;
         let found = found.expect("local read should succeed without a quorum");
-        self.operation(place, Call::Get, called, Some(found))
+        self.operation(slot, Call::Get, invoked_at, Some(found))
     }
 
-    fn store(&self, place: usize) -> Store {
-        Store::new(self.cluster.client(place), REQUEST_TIMEOUT)
+    fn store(&self, slot: usize) -> Store {
+        Store::new(self.cluster.client(slot), REQUEST_TIMEOUT)
     }
 
     fn operation(
         &self,
-        place: usize,
+        slot: usize,
         call: Call,
-        called: Duration,
+        invoked_at: Duration,
         found: Option<littleraft_history::Content>,
     ) -> Operation {
         Operation {
-            client: place as u64,
+            client: slot as u64,
             key: KEY.into(),
             call,
-            called: nanoseconds(called),
+            called: nanoseconds(invoked_at),
             ended: Some(nanoseconds(self.journal.elapsed())),
             found,
         }

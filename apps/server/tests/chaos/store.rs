@@ -51,27 +51,27 @@ impl Value {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreResponse {
     /// The request succeeded. Contains the register's previous value, if the response includes it.
-    Done(Option<Content>),
-    NotDone,
+    Applied(Option<Content>),
+    NotApplied,
     Unknown,
 }
 
 pub struct Store {
     kv: KvClient<Channel>,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl Store {
-    pub fn new(client: Client, patience: Duration) -> Self {
+    pub fn new(client: Client, timeout: Duration) -> Self {
         Self {
             kv: KvClient::new(client.channel()),
-            patience,
+            timeout,
         }
     }
 
     /// Sends a request. If `returns_previous` is set, a put returns the value that it replaced.
     pub async fn call(&mut self, key: &str, call: Call, returns_previous: bool) -> StoreResponse {
-        let answer = match call {
+        let response = match call {
             Call::Get => self.get(key).await.map(Some),
             Call::Put { value } => self.put(key, Value(value), returns_previous).await,
             Call::Swap { expected, value } => {
@@ -79,7 +79,7 @@ impl Store {
                 swapped.await.map(Some)
             }
         };
-        answer.map_or_else(|status| failed(&status), StoreResponse::Done)
+        response.map_or_else(|status| failed(&status), StoreResponse::Applied)
     }
 
     /// Reads the local state of this server, which may be stale.
@@ -88,27 +88,27 @@ impl Store {
             serializable: true,
             ..range(key)
         };
-        let answer = timed(self.patience, self.kv.range(request)).await?;
-        Ok(held(answer.kvs.first()))
+        let response = timed(self.timeout, self.kv.range(request)).await?;
+        Ok(register_value(response.kvs.first()))
     }
 
     async fn get(&mut self, key: &str) -> Result<Content, Status> {
-        let answer = timed(self.patience, self.kv.range(range(key))).await?;
-        Ok(held(answer.kvs.first()))
+        let response = timed(self.timeout, self.kv.range(range(key))).await?;
+        Ok(register_value(response.kvs.first()))
     }
 
     async fn put(
         &mut self,
         key: &str,
         value: Value,
-        says: bool,
+        returns_previous: bool,
     ) -> Result<Option<Content>, Status> {
         let request = PutRequest {
-            prev_kv: says,
+            prev_kv: returns_previous,
             ..put(key, value)
         };
-        let answer = timed(self.patience, self.kv.put(request)).await?;
-        Ok(says.then(|| held(answer.prev_kv.as_ref())))
+        let response = timed(self.timeout, self.kv.put(request)).await?;
+        Ok(returns_previous.then(|| register_value(response.prev_kv.as_ref())))
     }
 
     async fn swap(
@@ -118,36 +118,36 @@ impl Store {
         value: Value,
     ) -> Result<Content, Status> {
         let request = TxnRequest {
-            compare: vec![is(key, expected)],
+            compare: vec![equals(key, expected)],
             success: vec![operation(request_op::Request::RequestPut(put(key, value)))],
             failure: vec![operation(request_op::Request::RequestRange(range(key)))],
         };
-        let answer = timed(self.patience, self.kv.txn(request)).await?;
-        if answer.succeeded {
+        let response = timed(self.timeout, self.kv.txn(request)).await?;
+        if response.succeeded {
             return Ok(expected);
         }
         let Some(ResponseOp {
             response: Some(response_op::Response::ResponseRange(found)),
-        }) = answer.responses.first()
+        }) = response.responses.first()
         else {
-            panic!("expected a range response: {answer:?}");
+            panic!("expected a range response: {response:?}");
         };
-        Ok(held(found.kvs.first()))
+        Ok(register_value(found.kvs.first()))
     }
 }
 
 fn failed(status: &Status) -> StoreResponse {
-    match Outcome::of_failed(status) {
-        Outcome::Rejected | Outcome::Unsent => StoreResponse::NotDone,
+    match Outcome::from_error(status) {
+        Outcome::Rejected | Outcome::Unsent => StoreResponse::NotApplied,
         _ => StoreResponse::Unknown,
     }
 }
 
-fn held(found: Option<&KeyValue>) -> Content {
+fn register_value(found: Option<&KeyValue>) -> Content {
     Content(found.map(|kv| Value::read(&kv.value).0))
 }
 
-fn is(key: &str, expected: Content) -> Compare {
+fn equals(key: &str, expected: Content) -> Compare {
     let (target, union) = match expected.0 {
         Some(value) => {
             let bytes = Value(value).bytes();

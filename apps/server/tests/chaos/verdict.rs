@@ -17,7 +17,7 @@ const POLL: Duration = Duration::from_millis(100);
 
 /// Reads every register one last time, checks the history, and verifies that no acknowledged key
 /// was lost.
-pub async fn judge(cluster: &Cluster, observations: Observations) -> Result<(), String> {
+pub async fn verify(cluster: &Cluster, observations: Observations) -> Result<(), String> {
     let mut history = observations.history;
     history.extend(last_reads(cluster, &history).await?);
     check_each(history).map_err(|violations| {
@@ -25,8 +25,8 @@ pub async fn judge(cluster: &Cluster, observations: Observations) -> Result<(), 
         texts.join("\n")
     })?;
     let readers = cluster.readers();
-    all_kept(&readers[0], &observations.kept).await?;
-    all_agree(&readers).await
+    check_durability(&readers[0], &observations.unique_writes).await?;
+    wait_for_convergence(&readers).await
 }
 
 async fn last_reads(cluster: &Cluster, history: &[Operation]) -> Result<Vec<Operation>, String> {
@@ -42,15 +42,15 @@ async fn last_reads(cluster: &Cluster, history: &[Operation]) -> Result<Vec<Oper
 async fn read(client: &Client, key: &str, journal: &Journal) -> Result<Operation, String> {
     let started_at = Instant::now();
     loop {
-        let called = journal.elapsed();
+        let invoked_at = journal.elapsed();
         let mut store = Store::new(client.clone(), RECOVERY_TIMEOUT);
-        let answer = store.call(key, Call::Get, true).await;
-        if let StoreResponse::Done(found) = answer {
+        let response = store.call(key, Call::Get, true).await;
+        if let StoreResponse::Applied(found) = response {
             return Ok(Operation {
                 client: READER,
                 key: key.into(),
                 call: Call::Get,
-                called: nanoseconds(called),
+                called: nanoseconds(invoked_at),
                 ended: Some(nanoseconds(journal.elapsed())),
                 found,
             });
@@ -61,12 +61,15 @@ async fn read(client: &Client, key: &str, journal: &Journal) -> Result<Operation
     }
 }
 
-async fn all_kept(client: &Client, kept: &[(String, crate::store::Value)]) -> Result<(), String> {
+async fn check_durability(
+    client: &Client,
+    writes: &[(String, crate::store::Value)],
+) -> Result<(), String> {
     let found = client.get_all("kept/", None).await;
     let (_, found) =
         found.map_err(|status| format!("cannot read the acknowledged keys: {status}"))?;
     let found: BTreeMap<_, _> = found.into_iter().map(|kv| (kv.key, kv.value)).collect();
-    let lost = kept.iter().find(|(key, value)| {
+    let lost = writes.iter().find(|(key, value)| {
         let key = key.as_bytes();
         found.get(key).is_none_or(|found| *found != value.bytes())
     });
@@ -77,10 +80,10 @@ async fn all_kept(client: &Client, kept: &[(String, crate::store::Value)]) -> Re
 }
 
 /// Waits until the local states of all servers are equal.
-async fn all_agree(clients: &[Client]) -> Result<(), String> {
+async fn wait_for_convergence(clients: &[Client]) -> Result<(), String> {
     let started_at = Instant::now();
     loop {
-        let mut differing = BTreeSet::new();
+        let mut states = BTreeSet::new();
         for client in clients {
             let mut all = Vec::new();
             for prefix in ["kept/", "register/"] {
@@ -96,9 +99,9 @@ async fn all_agree(clients: &[Client]) -> Result<(), String> {
                     kv.version,
                 )
             });
-            differing.insert(versions.collect::<Vec<_>>());
+            states.insert(versions.collect::<Vec<_>>());
         }
-        if differing.len() == 1 {
+        if states.len() == 1 {
             return Ok(());
         }
         if started_at.elapsed() > RECOVERY_TIMEOUT {

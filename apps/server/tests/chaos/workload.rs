@@ -29,52 +29,52 @@ const SWITCH_PERMILLE: u64 = 100;
 pub struct Observations {
     pub history: Vec<Operation>,
     /// The keys that were written once and acknowledged.
-    pub kept: Vec<(String, Value)>,
+    pub unique_writes: Vec<(String, Value)>,
     pub counts: Counts,
 }
 
 /// The number of requests with each outcome.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Counts {
-    pub answered: u64,
+    pub succeeded: u64,
     pub unknown: u64,
-    pub refused: u64,
+    pub rejected: u64,
 }
 
 pub struct Workload {
     observations: Arc<Mutex<Observations>>,
-    stops: Arc<AtomicBool>,
+    stopping: Arc<AtomicBool>,
     clients: Vec<JoinHandle<()>>,
 }
 
 impl Workload {
     pub fn start(servers: &[Client], journal: &Arc<Journal>, rng: &mut Rng) -> Self {
         let observations = Arc::new(Mutex::new(Observations::default()));
-        let stops = Arc::new(AtomicBool::new(false));
+        let stopping = Arc::new(AtomicBool::new(false));
         let client = |number| {
             let caller = Caller {
                 number,
                 written: 0,
                 servers: servers.to_vec(),
-                at: rng.usize(..servers.len()),
+                current: rng.usize(..servers.len()),
                 last: Content(None),
                 journal: Arc::clone(journal),
                 rng: rng.fork(),
                 observations: Arc::clone(&observations),
             };
-            tokio::spawn(caller.call_until(Arc::clone(&stops)))
+            tokio::spawn(caller.call_until(Arc::clone(&stopping)))
         };
         let clients = (1..=CLIENTS).map(client).collect();
         Self {
             observations,
-            stops,
+            stopping,
             clients,
         }
     }
 
     /// Stops the clients and waits for pending requests.
     pub async fn stop(self) -> Observations {
-        self.stops.store(true, Ordering::Relaxed);
+        self.stopping.store(true, Ordering::Relaxed);
         for client in self.clients {
             client.await.expect("client should not panic");
         }
@@ -93,7 +93,7 @@ struct Caller {
     number: u64,
     written: u64,
     servers: Vec<Client>,
-    at: usize,
+    current: usize,
     /// The last value that this client observed. It is used as the expected value in
     /// compare-and-swap requests, so that they have a chance to succeed.
     last: Content,
@@ -103,13 +103,13 @@ struct Caller {
 }
 
 impl Caller {
-    async fn call_until(mut self, stops: Arc<AtomicBool>) {
-        while !stops.load(Ordering::Relaxed) {
+    async fn call_until(mut self, stopping: Arc<AtomicBool>) {
+        while !stopping.load(Ordering::Relaxed) {
             if self.rng.u64(..1000) < SWITCH_PERMILLE {
                 self.switch_server();
             }
             match self.rng.u64(..10) {
-                0 => self.keep().await,
+                0 => self.write_unique().await,
                 _ => self.operate().await,
             }
             let pause = self.rng.u64(PAUSE_MS.0..=PAUSE_MS.1);
@@ -118,13 +118,13 @@ impl Caller {
     }
 
     fn switch_server(&mut self) {
-        self.at = self.rng.usize(..self.servers.len());
+        self.current = self.rng.usize(..self.servers.len());
     }
 
     fn store(&mut self) -> Store {
-        let patience = self.rng.u64(TIMEOUT_MS.0..=TIMEOUT_MS.1);
-        let client = self.servers[self.at].clone();
-        Store::new(client, Duration::from_millis(patience))
+        let timeout = self.rng.u64(TIMEOUT_MS.0..=TIMEOUT_MS.1);
+        let client = self.servers[self.current].clone();
+        Store::new(client, Duration::from_millis(timeout))
     }
 
     /// Returns a value that is unique within the run.
@@ -134,15 +134,15 @@ impl Caller {
     }
 
     /// Writes a key that no other client writes.
-    async fn keep(&mut self) {
+    async fn write_unique(&mut self) {
         let value = Value(self.new_value());
         let key = format!("kept/{}", value.0);
         let put = Call::Put { value: value.0 };
-        let answer = self.store().call(&key, put, false).await;
-        self.count(answer);
-        if let StoreResponse::Done(_) = answer {
+        let response = self.store().call(&key, put, false).await;
+        self.count(response);
+        if let StoreResponse::Applied(_) = response {
             let mut observations = self.observations.lock();
-            observations.kept.push((key, value));
+            observations.unique_writes.push((key, value));
         }
     }
 
@@ -150,16 +150,16 @@ impl Caller {
         let key = register(self.journal.elapsed(), &mut self.rng);
         let call = self.any_call();
         let returns_previous = self.rng.bool();
-        let called = self.journal.elapsed();
-        let answer = self.store().call(&key, call, returns_previous).await;
-        let ended = self.journal.elapsed();
-        self.count(answer);
-        let (ended, found) = match answer {
-            StoreResponse::Done(found) => (Some(ended), found),
+        let invoked_at = self.journal.elapsed();
+        let response = self.store().call(&key, call, returns_previous).await;
+        let completed_at = self.journal.elapsed();
+        self.count(response);
+        let (completed_at, found) = match response {
+            StoreResponse::Applied(found) => (Some(completed_at), found),
             StoreResponse::Unknown => (None, None),
             // The server reported that the request had no effect. If a later read returns the value
             // from this request, the checker reports a violation.
-            StoreResponse::NotDone => return,
+            StoreResponse::NotApplied => return,
         };
         if let Some(found) = found {
             self.last = found;
@@ -169,8 +169,8 @@ impl Caller {
             client: self.number,
             key,
             call,
-            called: nanoseconds(called),
-            ended: ended.map(nanoseconds),
+            called: nanoseconds(invoked_at),
+            ended: completed_at.map(nanoseconds),
             found,
         });
     }
@@ -188,16 +188,16 @@ impl Caller {
         }
     }
 
-    fn count(&mut self, answer: StoreResponse) {
+    fn count(&mut self, response: StoreResponse) {
         let mut observations = self.observations.lock();
-        let count = match answer {
-            StoreResponse::Done(_) => &mut observations.counts.answered,
+        let count = match response {
+            StoreResponse::Applied(_) => &mut observations.counts.succeeded,
             StoreResponse::Unknown => &mut observations.counts.unknown,
-            StoreResponse::NotDone => &mut observations.counts.refused,
+            StoreResponse::NotApplied => &mut observations.counts.rejected,
         };
         *count += 1;
         drop(observations);
-        if !matches!(answer, StoreResponse::Done(_)) {
+        if !matches!(response, StoreResponse::Applied(_)) {
             self.switch_server();
         }
     }

@@ -61,10 +61,10 @@ pub async fn add_users(channel: &Channel) {
 }
 
 /// Returns a user's token.
-pub async fn log_in(channel: &Channel, name: &str) -> String {
+pub async fn authenticate(channel: &Channel, name: &str) -> String {
     let login = login(name, PASSWORD);
-    let answer = AuthClient::new(channel.clone()).authenticate(login).await;
-    answer
+    let response = AuthClient::new(channel.clone()).authenticate(login).await;
+    response
         .expect("authentication should succeed")
         .into_inner()
         .token
@@ -135,11 +135,11 @@ pub fn framed(message: &impl Message) -> Bytes {
 
 /// Returns an incomplete message: almost 2 MB long, with the last byte missing.
 pub fn unfinished() -> Bytes {
-    let whole = framed(&PutRequest {
+    let message = framed(&PutRequest {
         value: vec![0; 2_000_000].into(),
         ..PutRequest::default()
     });
-    whole.slice(..whole.len() - 1)
+    message.slice(..message.len() - 1)
 }
 
 /// Returns a stream that yields `part` and then never ends.
@@ -160,26 +160,26 @@ pub async fn call(
         .header("content-type", "application/grpc")
         .header("token", token)
         .body(body);
-    let lost = |error| Status::unavailable(format!("{error:?}"));
+    let disconnected = |error| Status::unavailable(format!("{error:?}"));
     let ready = std::future::poll_fn(|context| channel.poll_ready(context));
-    ready.await.map_err(lost)?;
-    let answer = channel
+    ready.await.map_err(disconnected)?;
+    let response = channel
         .call(request.expect("request should be valid"))
         .await;
-    let answer = answer.map_err(lost)?;
-    match Status::from_header_map(answer.headers()) {
+    let response = response.map_err(disconnected)?;
+    match Status::from_header_map(response.headers()) {
         Some(rejection) => Err(rejection),
-        None => Ok(answer.into_body()),
+        None => Ok(response.into_body()),
     }
 }
 
 /// Reads a response to the end and returns the number of messages.
-pub async fn count_messages(answer: Body) -> Result<usize, Status> {
-    let bytes = answer.collect().await?.to_bytes();
+pub async fn count_messages(response: Body) -> Result<usize, Status> {
+    let bytes = response.collect().await?.to_bytes();
     let mut count = 0;
     let mut rest = &bytes[..];
-    while let Some(([_flag, length @ ..], behind)) = rest.split_first_chunk::<5>() {
-        rest = &behind[u32::from_be_bytes(*length) as usize..];
+    while let Some(([_flag, length @ ..], tail)) = rest.split_first_chunk::<5>() {
+        rest = &tail[u32::from_be_bytes(*length) as usize..];
         count += 1;
     }
     Ok(count)

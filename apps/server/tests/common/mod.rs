@@ -46,10 +46,10 @@ pub fn temp_dir() -> TempDir {
 }
 
 /// Sets a long election timeout, so that a busy host does not cause elections.
-pub async fn disable_elections(group: impl IntoIterator<Item = Client>) {
+pub async fn disable_elections(clients: impl IntoIterator<Item = Client>) {
     let heartbeat = Duration::from_millis(50);
     let election = Duration::from_secs(10);
-    for client in group {
+    for client in clients {
         // The new timing is in effect on a server once that server has responded. Retry on errors,
         // because the request may be rejected during an election.
         eventually_async(async || client.set_timing(heartbeat, election).await).await;
@@ -84,15 +84,15 @@ pub fn try_http(address: &str, path: &str) -> std::io::Result<String> {
         stream,
         "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
     )?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response)
 }
 
 /// Returns a URL with a free port. The scheme is `https` if `flags` contains one of the flags in
-/// `of_tls`.
-fn url(flags: &[&str], of_tls: [&str; 2]) -> String {
-    let is_tls = flags.iter().any(|flag| of_tls.contains(flag));
+/// `tls_flags`.
+fn url(flags: &[&str], tls_flags: [&str; 2]) -> String {
+    let is_tls = flags.iter().any(|flag| tls_flags.contains(flag));
     let scheme = if is_tls { "https" } else { "http" };
     format!("{scheme}://127.0.0.1:{}", free_port())
 }
@@ -110,7 +110,7 @@ fn with_default<'a>(flags: &[&'a str], [name, value]: [&'a str; 2]) -> Vec<&'a s
 pub struct Server {
     process: Process,
     pub client_url: String,
-    pub folder: TempDir,
+    pub dir: TempDir,
 }
 
 impl Deref for Server {
@@ -136,26 +136,26 @@ impl Drop for Server {
 }
 
 impl Server {
-    pub fn ours() -> Self {
-        Self::ours_with(&[])
+    pub fn single() -> Self {
+        Self::single_with(&[])
     }
 
     /// Starts a server whose request timeout is long enough for expensive requests on a busy host.
     /// The request timeout is derived from the election timeout, which does not delay the election
     /// of a single member. It is about 300 s, because the heaviest tests need 15 s of CPU time and
     /// may get only a twentieth of a core.
-    pub fn ours_with_long_timeout(flags: &[&str]) -> Self {
-        Self::ours_with(&[&["--election-timeout", "150000"], flags].concat())
+    pub fn single_with_long_timeout(flags: &[&str]) -> Self {
+        Self::single_with(&[&["--election-timeout", "150000"], flags].concat())
     }
 
-    pub fn ours_with(flags: &[&str]) -> Self {
+    pub fn single_with(flags: &[&str]) -> Self {
         let flags = &with_default(flags, LONG_ELECTION)[..];
         Self::start(Path::new(PROGRAM), &[&["serve"], flags].concat())
     }
 
     /// Starts a Little Raft server with the given environment variables (in the form `NAME=value`)
     /// and flags.
-    pub fn ours_in(environment: &[&str], flags: &[&str]) -> Self {
+    pub fn single_with_env(environment: &[&str], flags: &[&str]) -> Self {
         let flags = &with_default(flags, LONG_ELECTION)[..];
         let program = [PROGRAM, "serve"];
         let first = [environment, &program, flags].concat();
@@ -164,7 +164,7 @@ impl Server {
 
     /// Starts a Little Raft server with a hard limit of `files` open files and a soft limit of half
     /// that number.
-    pub fn ours_with_files(files: usize) -> Self {
+    pub fn single_with_file_limit(files: usize) -> Self {
         let limited = format!(
             "ulimit -S -n {} && ulimit -H -n {files} && exec \"$0\" \"$@\"",
             files / 2
@@ -173,17 +173,17 @@ impl Server {
     }
 
     /// Starts a Little Raft server with only the given arguments.
-    pub fn ours_exactly(args: Vec<String>, client_url: String, folder: TempDir) -> Self {
-        Self::launch(Path::new(PROGRAM), args, client_url, folder)
+    pub fn with_args(args: Vec<String>, client_url: String, dir: TempDir) -> Self {
+        Self::launch(Path::new(PROGRAM), args, client_url, dir)
     }
 
-    fn launch(program: &Path, args: Vec<String>, client_url: String, folder: TempDir) -> Self {
-        let mut process = Process::new(program, args, Some(folder.path().join("log")));
+    fn launch(program: &Path, args: Vec<String>, client_url: String, dir: TempDir) -> Self {
+        let mut process = Process::new(program, args, Some(dir.path().join("log")));
         process.start();
         Self {
             process,
             client_url,
-            folder,
+            dir,
         }
     }
 
@@ -193,8 +193,11 @@ impl Server {
 
     pub fn etcd_with(program: &Path, flags: &[&str]) -> Self {
         // The tests only check the responses, so disable fsync and use short timeouts for speed.
-        let hurried = ["--heartbeat-interval=10", "--election-timeout=100"];
-        let first = [&["--log-level=error", "--unsafe-no-fsync"], &hurried[..]];
+        let short_timeouts = ["--heartbeat-interval=10", "--election-timeout=100"];
+        let first = [
+            &["--log-level=error", "--unsafe-no-fsync"],
+            &short_timeouts[..],
+        ];
         Self::start(program, &[&first.concat(), flags].concat())
     }
 
@@ -205,16 +208,16 @@ impl Server {
 
     /// Runs `program` with the arguments in `first`, followed by the flags of a member.
     pub fn start_member(program: &Path, first: &[&str], peer_url: &str, cluster: &str) -> Self {
-        let folder = temp_dir();
+        let dir = temp_dir();
         let client_url = url(first, ["--cert-file", "--auto-tls"]);
         let flags = MemberFlags {
             client_url: &client_url,
             listen_peer_url: peer_url,
             advertise_peer_url: peer_url,
             initial_cluster: cluster,
-            data_dir: &folder.path().join("data"),
+            data_dir: &dir.path().join("data"),
         };
-        Self::launch(program, flags.after(first), client_url, folder)
+        Self::launch(program, flags.after(first), client_url, dir)
     }
 
     /// Starts a [cluster without elections](Self::cluster) of three servers.
@@ -332,7 +335,8 @@ impl Server {
 
     /// Returns whether `/readyz` succeeds, which requires the member to be a voter.
     pub fn is_ready(&self) -> bool {
-        try_http(self.address(), "/readyz").is_ok_and(|page| page.starts_with("HTTP/1.1 200"))
+        try_http(self.address(), "/readyz")
+            .is_ok_and(|response| response.starts_with("HTTP/1.1 200"))
     }
 
     pub fn client(&self) -> Client {

@@ -9,15 +9,15 @@ use crate::common::TIMEOUT;
 
 /// The timeout for a test, which is longer than any test takes on a busy host. The heaviest tests
 /// need 15 s of CPU time, and may get only a twentieth of a core.
-pub const BOUND: Duration = Duration::from_secs(600);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Runs a test's future, and panics if it takes longer than `BOUND`.
+/// Runs a test's future, and panics if it takes longer than `TEST_TIMEOUT`.
 pub fn block_on<T>(scenario: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Runtime::new().expect("runtime should start");
-    let told = runtime.block_on(async { tokio::time::timeout(BOUND, scenario).await });
+    let result = runtime.block_on(async { tokio::time::timeout(TEST_TIMEOUT, scenario).await });
     // Do not wait for the remaining tasks, because they may be hung if the test timed out.
     runtime.shutdown_background();
-    told.unwrap_or_else(|_| panic!("test timed out after {BOUND:?}"))
+    result.unwrap_or_else(|_| panic!("test timed out after {TEST_TIMEOUT:?}"))
 }
 
 /// Like `until`, but with a fixed interval instead of a backoff, to observe a state that lasts
@@ -40,11 +40,11 @@ pub fn output(command: &mut Command) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .expect("process should start");
-    ended(child, BOUND)
+    wait_with_timeout(child, TEST_TIMEOUT)
 }
 
 /// Waits for a process with piped output to exit, and returns its output.
-pub fn ended(mut child: Child, bound: Duration) -> Output {
+pub fn wait_with_timeout(mut child: Child, timeout: Duration) -> Output {
     let stdout = collect(child.stdout.take());
     let stderr = collect(child.stderr.take());
     let started_at = Instant::now();
@@ -52,13 +52,13 @@ pub fn ended(mut child: Child, bound: Duration) -> Output {
         if let Some(status) = child.try_wait().expect("failed to poll the process") {
             break status;
         }
-        if started_at.elapsed() > bound {
+        if started_at.elapsed() > timeout {
             drop(child.kill());
             drop(child.wait());
             let logged =
                 String::from_utf8_lossy(&stderr.join().expect("reader thread should not panic"))
                     .into_owned();
-            panic!("process is still running after {bound:?}; stderr: {logged}");
+            panic!("process is still running after {timeout:?}; stderr: {logged}");
         }
         std::thread::sleep(Duration::from_millis(10));
     };

@@ -13,15 +13,15 @@ use crate::common::temp_dir;
 /// A small tmpfs. Mounting it requires privileges.
 pub struct Disk {
     pub path: PathBuf,
-    _folder: Option<TempDir>,
+    _dir: Option<TempDir>,
 }
 
 impl Disk {
     pub fn mount(options: &str) -> Option<Self> {
-        let folder = temp_dir();
-        let path = folder.path().join("disk");
+        let dir = temp_dir();
+        let path = dir.path().join("disk");
         let mut disk = Self::at(&path, options)?;
-        disk._folder = Some(folder);
+        disk._dir = Some(dir);
         Some(disk)
     }
 
@@ -37,7 +37,7 @@ impl Disk {
         }
         Some(Self {
             path: path.into(),
-            _folder: None,
+            _dir: None,
         })
     }
 

@@ -15,7 +15,7 @@ use crate::common::TIMEOUT;
 
 pub struct Watches {
     requests: Sender<WatchRequest>,
-    pub answers: Streaming<WatchResponse>,
+    pub responses: Streaming<WatchResponse>,
 }
 
 impl Watches {
@@ -56,8 +56,11 @@ impl Watches {
             let value = value.parse().expect("value should be valid metadata");
             call.metadata_mut().insert(name, value);
         }
-        let answers = WatchClient::new(channel).watch(call).await?.into_inner();
-        Ok(Self { requests, answers })
+        let responses = WatchClient::new(channel).watch(call).await?.into_inner();
+        Ok(Self {
+            requests,
+            responses,
+        })
     }
 
     pub async fn send_request(&self, union: RequestUnion) {
@@ -78,13 +81,13 @@ impl Watches {
 
     /// Waits for the next response or the end of the stream.
     pub async fn next_or_end(&mut self) -> Result<Option<WatchResponse>, Status> {
-        let answer = timeout(TIMEOUT, self.answers.message()).await;
-        answer.expect("response should arrive in time")
+        let response = timeout(TIMEOUT, self.responses.message()).await;
+        response.expect("response should arrive in time")
     }
 
     pub async fn next(&mut self) -> WatchResponse {
-        let answer = self.next_or_end().await;
-        answer
+        let response = self.next_or_end().await;
+        response
             .expect("stream should continue")
             .expect("stream should be open")
     }
@@ -100,8 +103,8 @@ fn request(union: RequestUnion) -> WatchRequest {
     WatchRequest { request_union }
 }
 
-pub fn revision(answer: &WatchResponse) -> i64 {
-    answer.header.as_ref().map_or(0, |header| header.revision)
+pub fn revision(response: &WatchResponse) -> i64 {
+    response.header.as_ref().map_or(0, |header| header.revision)
 }
 
 pub fn watch(key: &str, range_end: &str, start_revision: i64) -> WatchCreateRequest {

@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 use crate::common::hostile::*;
 
 /// The names of all attacks. Each one targets all applicable ports at once.
-pub const WAYS: [&str; 9] = [
+pub const ATTACKS: [&str; 9] = [
     "passwords",
     "unfinished",
     "nested",
@@ -34,7 +34,7 @@ pub const WAYS: [&str; 9] = [
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// `reader:secret` and `root:wrong`, encoded for HTTP basic authentication.
 const READER: &str = "cmVhZGVyOnNlY3JldA==";
-const WRONG: &str = "cm9vdDp3cm9uZw==";
+const WRONG_CREDENTIALS: &str = "cm9vdDp3cm9uZw==";
 
 /// The addresses of a member's ports, and the tokens of two users.
 #[derive(Serialize, Deserialize)]
@@ -42,14 +42,14 @@ pub struct Target {
     pub client: String,
     pub peer: String,
     pub metrics: String,
-    pub page: String,
+    pub dashboard: String,
     pub guest: String,
     pub reader: String,
 }
 
 /// Runs the attack indefinitely. A panic terminates the process, so that the parent process detects
 /// the failure.
-pub async fn flood(way: String, target: Target) {
+pub async fn flood(attack: String, target: Target) {
     std::panic::set_hook(Box::new(|panic| {
         eprintln!("{panic}");
         #[allow(clippy::exit, reason = "this binary has no test harness")]
@@ -59,14 +59,14 @@ pub async fn flood(way: String, target: Target) {
     files.current = files.maximum;
     setrlimit(Resource::Nofile, files).expect("raising the soft limit should be allowed");
     let Target { guest, reader, .. } = &target;
-    let whole = |message: Bytes| move || stream::iter([message.clone()]);
-    match &way[..] {
+    let single = |message: Bytes| move || stream::iter([message.clone()]);
+    match &attack[..] {
         "passwords" => {
-            let wrong = whole(framed(&login("root", "wrong")));
+            let wrong = single(framed(&login("root", "wrong")));
             tokio::join!(
                 target.calls(5000, AUTHENTICATE, "", wrong.clone()),
                 target.calls(500, AUTHENTICATE, "", wrong),
-                send_request(&target.page, 20, "/", WRONG),
+                send_request(&target.dashboard, 20, "/", WRONG_CREDENTIALS),
             );
         }
         "unfinished" => {
@@ -78,7 +78,7 @@ pub async fn flood(way: String, target: Target) {
             );
         }
         "nested" => {
-            let txn = whole(framed(&nested(42, 2)));
+            let txn = single(framed(&nested(42, 2)));
             tokio::join!(
                 target.calls(20, TXN, guest, txn.clone()),
                 target.calls(20, TXN, reader, txn),
@@ -86,18 +86,18 @@ pub async fn flood(way: String, target: Target) {
         }
         "walks" => {
             tokio::join!(
-                target.calls(50, TXN, reader, whole(framed(&nested(100, 0)))),
-                target.calls(50, TXN, reader, whole(framed(&nested(10, 1)))),
+                target.calls(50, TXN, reader, single(framed(&nested(100, 0)))),
+                target.calls(50, TXN, reader, single(framed(&nested(10, 1)))),
             );
         }
         "leases" => {
-            let grant = whole(framed(&LeaseGrantRequest { id: 0, ttl: 3600 }));
+            let grant = single(framed(&LeaseGrantRequest { id: 0, ttl: 3600 }));
             let path = "/etcdserverpb.Lease/LeaseGrant";
             target.calls(64, path, guest, grant).await;
         }
         "pages" => {
             tokio::join!(
-                send_request(&target.page, 200, "/frames", READER),
+                send_request(&target.dashboard, 200, "/frames", READER),
                 send_request(&target.metrics, 200, "/metrics", ""),
                 send_request(&target.client, 200, "/metrics", ""),
             );
@@ -106,11 +106,12 @@ pub async fn flood(way: String, target: Target) {
             let Target {
                 client,
                 metrics,
-                page,
+                dashboard,
                 peer,
                 ..
             } = &target;
-            join_all([client, metrics, page, peer].map(|port| stay_silent(port))).await;
+            join_all([client, metrics, dashboard, peer].map(|port| open_idle_connections(port)))
+                .await;
         }
         "closed-watches" => {
             let requests = watch_and_cancel();
@@ -124,7 +125,7 @@ pub async fn flood(way: String, target: Target) {
         }
         _ => {}
     }
-    panic!("unknown attack: {way}");
+    panic!("unknown attack: {attack}");
 }
 
 impl Target {
@@ -135,17 +136,17 @@ impl Target {
     {
         let endpoint = Channel::from_shared(format!("http://{}", self.client));
         let channel = endpoint.expect("URL should be valid").connect_lazy();
-        let once = async || {
-            let answer = call(channel.clone(), path, token, parts()).await;
-            match (answer, path) {
+        let attempt = async || {
+            let response = call(channel.clone(), path, token, parts()).await;
+            match (response, path) {
                 // Leave these responses unread.
                 (Ok(_answer), KEEP_ALIVE) => std::future::pending().await,
-                (answer, _) => count_messages(answer?).await,
+                (response, _) => count_messages(response?).await,
             }
         };
         let repeat = async |_| {
             loop {
-                drop(timeout(REQUEST_TIMEOUT, once()).await);
+                drop(timeout(REQUEST_TIMEOUT, attempt()).await);
             }
         };
         join_all((0..count).map(repeat)).await;
@@ -155,14 +156,14 @@ impl Target {
 /// Requests `path` repeatedly on `count` concurrent connections.
 async fn send_request(address: &str, count: usize, path: &str, user: &str) {
     let request = format!("GET {path} HTTP/1.0\r\nAuthorization: Basic {user}\r\n\r\n");
-    let once = async || {
+    let attempt = async || {
         let mut stream = TcpStream::connect(address).await?;
         stream.write_all(request.as_bytes()).await?;
         stream.read_to_end(&mut Vec::new()).await
     };
     let repeat = async |_| {
         loop {
-            drop(timeout(5 * REQUEST_TIMEOUT, once()).await);
+            drop(timeout(5 * REQUEST_TIMEOUT, attempt()).await);
         }
     };
     join_all((0..count).map(repeat)).await;
@@ -170,15 +171,15 @@ async fn send_request(address: &str, count: usize, path: &str, user: &str) {
 
 /// Opens connections that send only the HTTP/2 preface or nothing, and keeps the most recent ones
 /// open.
-async fn stay_silent(address: &str) {
-    const KEPT: usize = 4000;
+async fn open_idle_connections(address: &str) {
+    const OPEN_MAX: usize = 4000;
     let mut open = VecDeque::new();
     for greeting in [HTTP_2, b""].into_iter().cycle() {
         if let Ok(Ok(mut stream)) = timeout(REQUEST_TIMEOUT, TcpStream::connect(address)).await {
             drop(stream.write_all(greeting).await);
             open.push_back(stream);
         }
-        if open.len() > KEPT {
+        if open.len() > OPEN_MAX {
             open.pop_front();
             // Throttle to avoid running out of ephemeral ports.
             sleep(Duration::from_millis(1)).await;

@@ -16,14 +16,14 @@ use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
 use tonic::Status;
 use tonic::transport::Channel;
 
-use attacks::{Target, WAYS};
-use common::hostile::{add_users, fill, log_in, with_token};
+use attacks::{ATTACKS, Target};
+use common::hostile::{add_users, authenticate, fill, with_token};
 use common::{Server, free_port};
 
-const SLOWER_MAX: f64 = 5.0;
+const SLOWDOWN_MAX: f64 = 5.0;
 const MEMORY_MAX: u64 = 2 << 30;
 /// The duration of the baseline measurement.
-const BEFORE: Duration = Duration::from_secs(2);
+const BASELINE_DURATION: Duration = Duration::from_secs(2);
 /// The delay between rounds of the well-behaved client. Without it, periods of low latency would
 /// contribute most of the samples.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -35,39 +35,39 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 #[tokio::main]
 async fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
-    if let [first, way, target] = &args[..]
+    if let [first, attack, target] = &args[..]
         && first == "flood"
     {
         let target = serde_json::from_str(target).expect("target should be valid JSON");
-        tokio::spawn(attacks::flood(way.clone(), target));
+        tokio::spawn(attacks::flood(attack.clone(), target));
         // Exit when the parent does.
         drop(std::io::read_to_string(std::io::stdin()));
         std::process::exit(1);
     }
     let seconds = args.first().map_or(Ok(30), |arg| arg.parse());
     let time = Duration::from_secs(seconds.expect("first argument should be a number"));
-    let is_wanted = |way: &&str| args.len() < 2 || args.iter().any(|arg| arg == way);
+    let is_wanted = |attack: &&str| args.len() < 2 || args.iter().any(|arg| arg == attack);
     println!(
         "attack: median read latency; median write latency (baseline -> flood); maximum \
          latency; peak memory"
     );
-    let mut holds = true;
-    for way in WAYS.into_iter().filter(is_wanted) {
-        holds &= withstands(way, time).await;
+    let mut passed = true;
+    for attack in ATTACKS.into_iter().filter(is_wanted) {
+        passed &= withstands(attack, time).await;
     }
-    ExitCode::from(u8::from(!holds))
+    ExitCode::from(u8::from(!passed))
 }
 
 /// Returns `true` if the attack does not affect the well-behaved client. If the median latency is
 /// too high, the measurement is repeated once, because unrelated load on a shared host may be the
 /// cause. A failed request fails the test immediately.
-async fn withstands(way: &str, time: Duration) -> bool {
+async fn withstands(attack: &str, time: Duration) -> bool {
     for _ in 0..2 {
-        match is_fast_enough(way, time).await {
+        match is_fast_enough(attack, time).await {
             Ok(true) => return true,
             Ok(false) => {}
             Err(status) => {
-                println!("{way}: FAILED: {status}");
+                println!("{attack}: FAILED: {status}");
                 break;
             }
         }
@@ -75,46 +75,46 @@ async fn withstands(way: &str, time: Duration) -> bool {
     false
 }
 
-async fn is_fast_enough(way: &str, time: Duration) -> Result<bool, Status> {
+async fn is_fast_enough(attack: &str, time: Duration) -> Result<bool, Status> {
     let (servers, target) = cluster().await;
     let server = &servers[0];
-    let before = measure(server, BEFORE).await?;
-    let mut flood = start_flood(way, &target);
-    let meanwhile = measure(server, time).await;
-    let ended = flood.try_wait().expect("failed to poll the flood process");
-    assert_eq!(ended, None, "the flood exited early");
+    let before = measure(server, BASELINE_DURATION).await?;
+    let mut flood = start_flood(attack, &target);
+    let during = measure(server, time).await;
+    let exit_status = flood.try_wait().expect("failed to poll the flood process");
+    assert_eq!(exit_status, None, "the flood exited early");
     flood.kill().expect("process should be running");
     flood.wait().expect("failed to wait for the process");
 
-    let meanwhile = meanwhile?;
+    let during = during?;
     assert!(
-        meanwhile.memory < MEMORY_MAX,
-        "{way}: {} bytes",
-        meanwhile.memory
+        during.memory < MEMORY_MAX,
+        "{attack}: {} bytes",
+        during.memory
     );
-    let mut line = format!("{way}:");
-    let mut holds = true;
-    for (before, meanwhile) in before.medians.into_iter().zip(meanwhile.medians) {
-        let slower = meanwhile.div_duration_f64(before);
-        line += &format!(" {before:.2?} -> {meanwhile:.2?} ({slower:.1} times);");
-        holds &= slower <= SLOWER_MAX;
+    let mut line = format!("{attack}:");
+    let mut passed = true;
+    for (before, during) in before.medians.into_iter().zip(during.medians) {
+        let slower = during.div_duration_f64(before);
+        line += &format!(" {before:.2?} -> {during:.2?} ({slower:.1} times);");
+        passed &= slower <= SLOWDOWN_MAX;
     }
-    let slowest = meanwhile.slowest;
-    let mib = meanwhile.memory >> 20;
-    let verdict = if holds { "" } else { ": TOO SLOW" };
+    let slowest = during.slowest;
+    let mib = during.memory >> 20;
+    let verdict = if passed { "" } else { ": TOO SLOW" };
     println!("{line} {slowest:.0?}; {mib} MiB{verdict}");
-    Ok(holds)
+    Ok(passed)
 }
 
 /// Starts three members and creates keys and users. The first member also serves metrics and the
 /// dashboard.
 async fn cluster() -> (Vec<Server>, Target) {
-    let [metrics, page] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+    let [metrics, dashboard] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
     let mut servers = Server::three_with_elections(&[]);
     let first = &mut servers[0];
     first.kill();
     first.set_flag("--listen-metrics-urls", &format!("http://{metrics}"));
-    first.set_flag("--listen-dashboard-urls", &format!("http://{page}"));
+    first.set_flag("--listen-dashboard-urls", &format!("http://{dashboard}"));
     first.restart();
     let channel = first.channel().await;
     fill(&channel, 30_000).await;
@@ -123,19 +123,21 @@ async fn cluster() -> (Vec<Server>, Target) {
         client: first.address().into(),
         peer: first.flag("--listen-peer-urls").replace("http://", ""),
         metrics,
-        page,
-        guest: log_in(&channel, "guest").await,
-        reader: log_in(&channel, "reader").await,
+        dashboard,
+        guest: authenticate(&channel, "guest").await,
+        reader: authenticate(&channel, "reader").await,
     };
     (servers, target)
 }
 
-fn start_flood(way: &str, target: &Target) -> Child {
+fn start_flood(attack: &str, target: &Target) -> Child {
     let target = serde_json::to_string(target).expect("target should serialize to JSON");
     let mut command = Command::new("nice");
     command.args(["-n", "19"]);
     command.arg(std::env::current_exe().expect("current executable should be known"));
-    command.args(["flood", way, &target]).stdin(Stdio::piped());
+    command
+        .args(["flood", attack, &target])
+        .stdin(Stdio::piped());
     command.spawn().expect("process should start")
 }
 
@@ -185,7 +187,7 @@ impl WellBehavedClient {
     async fn connect(server: &Server) -> Result<Self, Status> {
         let (client, _) = timed(async {
             let channel = server.channel().await;
-            let token = log_in(&channel, "root").await;
+            let token = authenticate(&channel, "root").await;
             let kv = KvClient::new(channel);
             Ok(Self { kv, token })
         })
@@ -213,7 +215,7 @@ impl WellBehavedClient {
 
 async fn timed<T>(call: impl Future<Output = Result<T, Status>>) -> Result<(T, Duration), Status> {
     let started_at = Instant::now();
-    let answer = tokio::time::timeout(CALL_TIMEOUT, call).await;
-    let answer = answer.map_err(|_| Status::deadline_exceeded("request timed out"))?;
-    Ok((answer?, started_at.elapsed()))
+    let response = tokio::time::timeout(CALL_TIMEOUT, call).await;
+    let response = response.map_err(|_| Status::deadline_exceeded("request timed out"))?;
+    Ok((response?, started_at.elapsed()))
 }

@@ -27,12 +27,12 @@ struct Round {
 #[test]
 fn puts_survive_leader_failover_and_apply_exactly_once() {
     block_on(async {
-        let mut three = TestCluster::start(&[]).await;
+        let mut cluster = TestCluster::start(&[]).await;
         for kill in 0..KILLS {
-            let leader = three.all_follow().await;
+            let leader = cluster.wait_for_leader().await;
             let prefix = format!("{kill}/");
-            let puts = write_while_killed(&mut three, leader, &prefix).await;
-            let survivor = &three.clients[(leader + 1) % COUNT];
+            let puts = write_while_killed(&mut cluster, leader, &prefix).await;
+            let survivor = &cluster.clients[(leader + 1) % COUNT];
             let (_, keys) = survivor
                 .get_all(&prefix, None)
                 .await
@@ -40,7 +40,7 @@ fn puts_survive_leader_failover_and_apply_exactly_once() {
             let versions: Vec<_> = keys.iter().map(|kv| (&kv.key[..], kv.version)).collect();
             let puts: Vec<_> = puts.iter().map(|(key, n)| (key.as_bytes(), *n)).collect();
             assert_eq!(versions, puts);
-            three.replicas.start(leader);
+            cluster.replicas.start(leader);
         }
     });
 }
@@ -48,22 +48,22 @@ fn puts_survive_leader_failover_and_apply_exactly_once() {
 /// Kills the leader while clients write through the followers. Returns a sorted list of the keys,
 /// each with its number of acknowledged puts.
 async fn write_while_killed(
-    three: &mut TestCluster,
+    cluster: &mut TestCluster,
     leader: usize,
     prefix: &str,
 ) -> Vec<(String, i64)> {
     let round = Arc::new(Round::default());
     let mut clients = JoinSet::new();
     for number in 0..CLIENTS {
-        let channel = three.clients[(leader + 1 + number % 2) % COUNT].channel();
+        let channel = cluster.clients[(leader + 1 + number % 2) % COUNT].channel();
         let key = format!("{prefix}{number}");
         clients.spawn(write(channel, key, Arc::clone(&round)));
     }
     let is_busy = || round.acknowledged.load(Relaxed) >= 4 * CLIENTS as i64;
-    three
+    cluster
         .until("the first puts", async |_| is_busy().then_some(()))
         .await;
-    three.replicas.kill(leader);
+    cluster.replicas.kill(leader);
     round.is_killed.store(true, Relaxed);
     let results: Result<Vec<_>, _> = clients.join_all().await.into_iter().collect();
     let mut puts = results.expect("no request should fail");

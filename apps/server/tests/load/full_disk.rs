@@ -17,30 +17,30 @@ use crate::three::replicas::COUNT;
 #[test]
 fn leader_with_full_disk_transfers_leadership_and_recovers() {
     block_on(async {
-        let mut three = TestCluster::described(&[]);
+        let mut cluster = TestCluster::new(&[]);
         let disks: Vec<Disk> = (0..COUNT)
-            .map_while(|which| Disk::at(&three.replicas.data_dir(which), "size=24m"))
+            .map_while(|replica| Disk::at(&cluster.replicas.data_dir(replica), "size=24m"))
             .collect();
         if disks.len() < COUNT {
             return;
         }
-        three.begin().await;
-        let writer = three.write(4);
-        three.more(&writer, 100).await;
-        let full = three.all_follow().await;
+        cluster.start_all().await;
+        let writer = cluster.write(4);
+        cluster.wait_for_writes(&writer, 100).await;
+        let full = cluster.wait_for_leader().await;
         disks[full].fill();
         // These writes use up the space that the log had reserved.
         let started_at = Instant::now();
         let mut number = 0;
-        three
-            .until("another leader", async |three| {
+        cluster
+            .until("another leader", async |cluster| {
                 number += 1;
                 let key = format!("large/{number}");
                 let value = "x".repeat(256 << 10);
-                let client = &three.clients[(full + 1) % COUNT];
+                let client = &cluster.clients[(full + 1) % COUNT];
                 client.put(&key, &value, Duration::from_secs(2)).await;
-                let status = three.clients[(full + 1) % COUNT].status(Duration::from_secs(1));
-                let full_status = three.clients[full]
+                let status = cluster.clients[(full + 1) % COUNT].status(Duration::from_secs(1));
+                let full_status = cluster.clients[full]
                     .status(Duration::from_secs(1))
                     .await
                     .ok()?;
@@ -53,31 +53,31 @@ fn leader_with_full_disk_transfers_leadership_and_recovers() {
             "leadership moved after {:?} and {number} writes",
             started_at.elapsed()
         );
-        three.more(&writer, 100).await;
+        cluster.wait_for_writes(&writer, 100).await;
         disks[full].empty();
-        three.all_follow().await;
+        cluster.wait_for_leader().await;
         let ledger = writer.stop().await;
-        three.prove(&ledger).await;
+        cluster.verify(&ledger).await;
     });
 }
 
 #[test]
 fn writes_are_rejected_until_full_disks_have_space() {
     block_on(async {
-        let mut three = TestCluster::described(&[]);
+        let mut cluster = TestCluster::new(&[]);
         let disks: Vec<Disk> = (0..COUNT)
-            .map_while(|which| Disk::at(&three.replicas.data_dir(which), "size=24m"))
+            .map_while(|replica| Disk::at(&cluster.replicas.data_dir(replica), "size=24m"))
             .collect();
         if disks.len() < COUNT {
             return;
         }
-        three.begin().await;
-        let writer = three.write(4);
-        three.more(&writer, 100).await;
+        cluster.start_all().await;
+        let writer = cluster.write(4);
+        cluster.wait_for_writes(&writer, 100).await;
         disks.iter().for_each(Disk::fill);
-        let channel = three.channel(0).await;
+        let channel = cluster.channel(0).await;
         let mut number = 0;
-        let rejected = three
+        let rejected = cluster
             .until("a write to be rejected for lack of space", async |_| {
                 number += 1;
                 let request = PutRequest {
@@ -97,9 +97,9 @@ fn writes_are_rejected_until_full_disks_have_space() {
             rejected.message(),
             "etcdserver: mvcc: database space exceeded"
         );
-        three
-            .until("every member to report the alarm", async |three| {
-                for client in &three.clients[..COUNT] {
+        cluster
+            .until("every member to report the alarm", async |cluster| {
+                for client in &cluster.clients[..COUNT] {
                     let status = client.status(Duration::from_secs(1)).await.ok()?;
                     let alarm = status.errors.iter().find(|error| error.contains("NOSPACE"));
                     alarm?;
@@ -108,7 +108,7 @@ fn writes_are_rejected_until_full_disks_have_space() {
             })
             .await;
         let ledger = writer.stop().await;
-        for client in &three.clients[..COUNT] {
+        for client in &cluster.clients[..COUNT] {
             let found = client
                 .get_all_local("write/")
                 .await
@@ -116,12 +116,12 @@ fn writes_are_rejected_until_full_disks_have_space() {
             assert!(found.len() > 50);
         }
         disks.iter().for_each(Disk::empty);
-        three
-            .until("writes to resume", async |three| {
-                let put = three.clients[0].put("after", "x", Duration::from_secs(10));
+        cluster
+            .until("writes to resume", async |cluster| {
+                let put = cluster.clients[0].put("after", "x", Duration::from_secs(10));
                 matches!(put.await, Outcome::Acknowledged { .. }).then_some(())
             })
             .await;
-        three.prove(&ledger).await;
+        cluster.verify(&ledger).await;
     });
 }

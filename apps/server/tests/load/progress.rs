@@ -20,7 +20,7 @@ const OPS: usize = 100;
 /// seconds without a response.
 const INTERVAL: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_secs(60);
-const ANSWERS: usize = 20;
+const RESPONSES: usize = 20;
 /// The maximum number of events that have been written but not received. Without a limit, the
 /// backlog and the response time grow indefinitely on a host that writes faster than it sends.
 const BACKLOG: usize = 16 * OPS;
@@ -59,13 +59,13 @@ struct ProgressRequest {
 async fn listen(mut watches: Watches, client: Client, backlog: &Semaphore) -> Duration {
     let mut requests = VecDeque::<ProgressRequest>::new();
     let mut notified = 0;
-    let mut answers = 0;
+    let mut responses = 0;
     let mut longest = Duration::ZERO;
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while answers < ANSWERS {
-        let answer = tokio::select! {
-            answer = watches.next() => answer,
+    while responses < RESPONSES {
+        let response = tokio::select! {
+            response = watches.next() => response,
             _ = ticks.tick() => {
                 let (newest, _) = client.get_all("none", None).await.expect("read should succeed");
                 watches.request_progress().await;
@@ -77,16 +77,16 @@ async fn listen(mut watches: Watches, client: Client, backlog: &Semaphore) -> Du
                 continue;
             }
         };
-        backlog.add_permits(answer.events.len());
-        let written = answer.events.iter().filter_map(|event| event.kv.as_ref());
+        backlog.add_permits(response.events.len());
+        let written = response.events.iter().filter_map(|event| event.kv.as_ref());
         if let Some(first) = written.map(|kv| kv.mod_revision).min() {
             assert!(
                 first > notified,
                 "revision {first} arrived after progress {notified}"
             );
         } else {
-            notified = revision(&answer);
-            answers += 1;
+            notified = revision(&response);
+            responses += 1;
         }
         while let Some(request) = requests.front() {
             longest = longest.max(request.started_at.elapsed());
@@ -104,7 +104,7 @@ async fn listen(mut watches: Watches, client: Client, backlog: &Semaphore) -> Du
 /// time.
 #[test]
 fn progress_is_reported_while_all_watches_are_busy() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let mut watches = Watches::open(server.channel().await).await;
         for prefix in 0..PREFIXES {

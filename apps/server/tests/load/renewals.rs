@@ -17,12 +17,12 @@ const TTL: i64 = 3600;
 /// Renews every lease once, on a single stream.
 async fn keep_alive(lease: &mut LeaseClient<Channel>) {
     let requests = (1..=LEASES).map(|id| LeaseKeepAliveRequest { id });
-    let alive = lease.lease_keep_alive(tokio_stream::iter(requests)).await;
-    let mut alive = alive.expect("request should succeed").into_inner();
+    let renewals = lease.lease_keep_alive(tokio_stream::iter(requests)).await;
+    let mut renewals = renewals.expect("request should succeed").into_inner();
     for id in 1..=LEASES {
-        let answer = alive.message().await.expect("renewal should succeed");
-        let answer = answer.expect("each request should get a response");
-        assert_eq!((answer.id, answer.ttl), (id, TTL));
+        let response = renewals.message().await.expect("renewal should succeed");
+        let response = response.expect("each request should get a response");
+        assert_eq!((response.id, response.ttl), (id, TTL));
     }
 }
 
@@ -31,10 +31,10 @@ async fn keep_alive(lease: &mut LeaseClient<Channel>) {
 #[test]
 fn lease_renewals_write_no_log_entries() {
     block_on(async {
-        let mut three = TestCluster::start(&[]).await;
-        let leader = three.all_follow().await;
+        let mut cluster = TestCluster::start(&[]).await;
+        let leader = cluster.wait_for_leader().await;
         let follower = (leader + 1) % COUNT;
-        let mut lease = LeaseClient::new(three.channel(follower).await);
+        let mut lease = LeaseClient::new(cluster.channel(follower).await);
         let mut granting = tokio::task::JoinSet::new();
         for id in 1..=LEASES {
             let mut lease = lease.clone();
@@ -45,19 +45,19 @@ fn lease_renewals_write_no_log_entries() {
             granted.expect("grant should succeed");
         }
 
-        let before = three.last_index(leader).await;
+        let before = cluster.last_index(leader).await;
         for _ in 0..10 {
             keep_alive(&mut lease).await;
         }
-        let written = three.last_index(leader).await - before;
+        let written = cluster.last_index(leader).await - before;
         assert!(written < 100, "{written} entries for {LEASES} leases");
 
         // The new leader has not received any renewals, so it resets the leases to their full TTL.
-        three.replicas.kill(leader);
-        three
+        cluster.replicas.kill(leader);
+        cluster
             .until("the new leader to respond", async |_| {
-                let look = LeaseTimeToLiveRequest { id: 1, keys: false };
-                let time = lease.clone().lease_time_to_live(look).await.ok()?;
+                let time_to_live = LeaseTimeToLiveRequest { id: 1, keys: false };
+                let time = lease.clone().lease_time_to_live(time_to_live).await.ok()?;
                 (time.into_inner().ttl > TTL - 60).then_some(())
             })
             .await;

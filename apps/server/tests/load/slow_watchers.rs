@@ -55,7 +55,7 @@ async fn put(kv: &mut KvClient<Channel>, number: usize) {
 
 #[test]
 fn unread_watches_use_little_memory_and_delay_nothing() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let mut kv = server.kv().await;
         for number in 0..MISSED {

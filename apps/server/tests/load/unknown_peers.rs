@@ -36,36 +36,36 @@ fn garbage() -> Vec<Vec<u8>> {
     ]
 }
 
-async fn unhurried() -> TestCluster {
-    let three = TestCluster::start(&[]).await;
-    disable_elections(three.clients[..COUNT].iter().cloned()).await;
-    three
+async fn cluster_without_elections() -> TestCluster {
+    let cluster = TestCluster::start(&[]).await;
+    disable_elections(cluster.clients[..COUNT].iter().cloned()).await;
+    cluster
 }
 
-async fn term(three: &TestCluster) -> u64 {
-    let status = three.clients[0].status(TIMEOUT).await;
+async fn term(cluster: &TestCluster) -> u64 {
+    let status = cluster.clients[0].status(TIMEOUT).await;
     status.expect("server should respond").raft_term
 }
 
-async fn ends_well(three: &mut TestCluster, writer: Writer) {
-    three.more(&writer, 50).await;
+async fn finish_and_verify(cluster: &mut TestCluster, writer: Writer) {
+    cluster.wait_for_writes(&writer, 50).await;
     let ledger: Ledger = writer.stop().await;
     assert_eq!(ledger.unknown(), 0, "every write should get a response");
-    three.prove(&ledger).await;
+    cluster.verify(&ledger).await;
 }
 
 #[test]
 fn garbage_on_both_ports_changes_nothing() {
     block_on(async {
-        let mut three = unhurried().await;
-        let writer = three.write_patiently(4);
-        three.more(&writer, 20).await;
-        let before = term(&three).await;
+        let mut cluster = cluster_without_elections().await;
+        let writer = cluster.write_with_long_timeout(4);
+        cluster.wait_for_writes(&writer, 20).await;
+        let before = term(&cluster).await;
         let mut open = Vec::new();
-        for which in 0..COUNT {
+        for replica in 0..COUNT {
             for address in [
-                three.replicas.peer_address(which),
-                three.replicas.client_address(which),
+                cluster.replicas.peer_address(replica),
+                cluster.replicas.client_address(replica),
             ] {
                 for bytes in garbage() {
                     let mut stream =
@@ -76,46 +76,47 @@ fn garbage_on_both_ports_changes_nothing() {
                 }
             }
         }
-        three.more(&writer, 50).await;
+        cluster.wait_for_writes(&writer, 50).await;
         // Simulate slow senders, which send single bytes and exceed the handshake timeout.
         for stream in &mut open {
             drop(stream.write_all(b"x"));
         }
-        three.more(&writer, 50).await;
-        assert_eq!(term(&three).await, before, "an election took place");
-        for which in 0..COUNT {
+        cluster.wait_for_writes(&writer, 50).await;
+        assert_eq!(term(&cluster).await, before, "an election took place");
+        for replica in 0..COUNT {
             for text in ["not a Little Raft handshake", "not completed in time"] {
-                three
-                    .until(text, async |three| {
-                        let logged = fs::read_to_string(three.replicas.log(which)).ok()?;
+                cluster
+                    .until(text, async |cluster| {
+                        let logged = fs::read_to_string(cluster.replicas.log(replica)).ok()?;
                         logged.contains(text).then_some(())
                     })
                     .await;
             }
         }
         drop(open);
-        ends_well(&mut three, writer).await;
+        finish_and_verify(&mut cluster, writer).await;
     });
 }
 
 #[test]
 fn replica_of_another_cluster_is_rejected() {
     block_on(async {
-        let mut three = unhurried().await;
-        let writer = three.write_patiently(4);
+        let mut three = cluster_without_elections().await;
+        let writer = three.write_with_long_timeout(4);
         let before = term(&three).await;
         let own = free_url();
         let mut initial_members = vec![format!("unknown={own}")];
-        for which in 0..COUNT {
-            let address = three.replicas.peer_address(which);
-            initial_members.push(format!("{which}=http://{address}"));
+        for replica in 0..COUNT {
+            let address = three.replicas.peer_address(replica);
+            initial_members.push(format!("{replica}=http://{address}"));
         }
         let args = ["serve", "--name=unknown", "--initial-cluster-token=other"];
         let cluster = initial_members.join(",");
         let mut unknown = Server::start_member(PROGRAM.as_ref(), &args, &own, &cluster);
         three
             .until("the leader to log the reason", async |three| {
-                let mut logs = (0..COUNT).flat_map(|it| fs::read_to_string(three.replicas.log(it)));
+                let mut logs =
+                    (0..COUNT).flat_map(|replica| fs::read_to_string(three.replicas.log(replica)));
                 logs.any(|log| log.contains("cannot admit replica"))
                     .then_some(())
             })
@@ -125,10 +126,10 @@ fn replica_of_another_cluster_is_rejected() {
                 unknown.logged().contains("does not list").then_some(())
             })
             .await;
-        three.more(&writer, 50).await;
+        three.wait_for_writes(&writer, 50).await;
         assert_eq!(term(&three).await, before, "an election took place");
         unknown.kill();
-        ends_well(&mut three, writer).await;
+        finish_and_verify(&mut three, writer).await;
     });
 }
 
@@ -136,24 +137,31 @@ fn replica_of_another_cluster_is_rejected() {
 #[test]
 fn proposals_beyond_queue_limit_are_rejected() {
     block_on(async {
-        let mut three = TestCluster::described(&[]);
+        let mut cluster = TestCluster::new(&[]);
         let alone = 0;
         let others = 1..COUNT;
         // This extends the request timeout to 45 s. On a busy host, filling the queue and restarting
         // the others can take longer than the default.
-        three
+        cluster
             .replicas
             .start_with(alone, &["--election-timeout=20000"]);
-        others.clone().for_each(|which| three.replicas.start(which));
-        three.all_follow().await;
-        others.clone().for_each(|which| three.replicas.kill(which));
-        three
-            .until("the remaining replica to lose its leader", async |three| {
-                let status = three.clients[alone].status(TIMEOUT).await.ok()?;
-                (status.leader == 0).then_some(())
-            })
+        others
+            .clone()
+            .for_each(|replica| cluster.replicas.start(replica));
+        cluster.wait_for_leader().await;
+        others
+            .clone()
+            .for_each(|replica| cluster.replicas.kill(replica));
+        cluster
+            .until(
+                "the remaining replica to lose its leader",
+                async |cluster| {
+                    let status = cluster.clients[alone].status(TIMEOUT).await.ok()?;
+                    (status.leader == 0).then_some(())
+                },
+            )
             .await;
-        let channel = three.channel(alone).await;
+        let channel = cluster.channel(alone).await;
         let mut puts = tokio::task::JoinSet::new();
         let value = Bytes::from(vec![b'x'; 1 << 20]);
         for number in 0..80 {
@@ -179,14 +187,14 @@ fn proposals_beyond_queue_limit_are_rejected() {
             .expect_err("put should be rejected without a leader");
         assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
         assert_eq!(rejected.message(), "etcdserver: too many requests");
-        others.for_each(|which| three.replicas.start(which));
+        others.for_each(|replica| cluster.replicas.start(replica));
         // Every write completes, even if the leader that appended it to the log is then replaced.
         let mut done = Vec::new();
         let mut rejected = vec![first.0];
         let started_at = Instant::now();
         while let Some(put) = puts.join_next().await {
-            let (key, answer) = put.expect("task should not panic");
-            match answer {
+            let (key, response) = put.expect("task should not panic");
+            match response {
                 Ok(_) => done.push(key),
                 Err(status) if is_definite(&status) => rejected.push(key),
                 Err(status) => println!("{key}: {status}"),
@@ -202,13 +210,13 @@ fn proposals_beyond_queue_limit_are_rejected() {
             !done.is_empty(),
             "queued writes should be applied once there is a leader"
         );
-        for which in 0..COUNT {
+        for replica in 0..COUNT {
             for key in &done {
-                let found = found(&mut three, which, key).await;
+                let found = found(&mut cluster, replica, key).await;
                 assert!(found.is_some(), "{key} was acknowledged");
             }
             for key in &rejected {
-                let found = found(&mut three, which, key).await;
+                let found = found(&mut cluster, replica, key).await;
                 assert!(found.is_none(), "{key} was rejected but exists");
             }
         }
@@ -221,7 +229,7 @@ fn is_definite(status: &Status) -> bool {
     status.code() == Code::ResourceExhausted || known.contains(&status.message())
 }
 
-async fn found(three: &mut TestCluster, which: usize, key: &str) -> Option<KeyValue> {
-    let read = async |three: &TestCluster| three.clients[which].get(key, TIMEOUT).await.ok();
-    three.until("a read", read).await
+async fn found(cluster: &mut TestCluster, replica: usize, key: &str) -> Option<KeyValue> {
+    let read = async |cluster: &TestCluster| cluster.clients[replica].get(key, TIMEOUT).await.ok();
+    cluster.until("a read", read).await
 }

@@ -49,13 +49,13 @@ async fn send_request(
     let path = PathAndQuery::from_static("/etcdserverpb.KV/Range");
     let codec = ProstCodec::<RangeRequest, RangeResponse>::default();
     // A streaming call returns as soon as the response headers arrive.
-    let answer = client.server_streaming(Request::new(request), path, codec);
-    answer.await.expect("request should succeed").into_inner()
+    let response = client.server_streaming(Request::new(request), path, codec);
+    response.await.expect("request should succeed").into_inner()
 }
 
 #[test]
 fn unread_responses_do_not_block_other_reads() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let mut kv = server.kv().await;
         for number in 0..MEGABYTES {
@@ -79,7 +79,7 @@ fn unread_responses_do_not_block_other_reads() {
 /// new response is delayed until a pending response has been left unread for ten seconds.
 #[test]
 fn single_key_responses_count_toward_global_limit() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let put = PutRequest {
             key: "key".into(),
@@ -114,12 +114,12 @@ fn single_key_responses_count_toward_global_limit() {
 #[cfg(target_os = "linux")]
 #[test]
 fn memory_is_released_after_a_peak() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let mut kv = server.kv().await;
-        for group in 0..150 {
+        for batch in 0..150 {
             let puts = (0..100).map(|number| PutRequest {
-                key: format!("key{group}/{number}").into(),
+                key: format!("key{batch}/{number}").into(),
                 value: vec![b'x'; 2048].into(),
                 ..PutRequest::default()
             });
@@ -142,8 +142,8 @@ fn memory_is_released_after_a_peak() {
         while reads.join_next().await.is_some() {
             peak = server.memory().max(peak);
         }
-        let kept = before + (peak - before) / 8;
-        while server.memory() > kept {
+        let limit = before + (peak - before) / 8;
+        while server.memory() > limit {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     });

@@ -17,17 +17,17 @@ use tonic::Status;
 use crate::common::watches::{Watches, watch};
 use crate::concurrency::block_on;
 use crate::three::replicas::COUNT;
-use crate::three::{OFTEN_KILLED, TestCluster};
+use crate::three::{FAST_FAILOVER, TestCluster};
 
 const PREFIX: &str = "key/";
 const END: &str = "key0";
 /// The key that is written last.
-const LAST: &str = "key/last";
+const LAST_KEY: &str = "key/last";
 /// The number of keys in each transaction.
-const TOGETHER: usize = 3;
+const TXN_KEYS: usize = 3;
 /// The number of responses after which a watcher switches to another member even if its current
 /// member is healthy.
-const ANSWERS: usize = 50;
+const RESPONSES: usize = 50;
 const KILLS: usize = 8;
 const PAUSE: Duration = Duration::from_millis(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -35,7 +35,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The keys of each revision, in order.
 type ReceivedEvents = BTreeMap<i64, Vec<String>>;
 
-fn keys(number: usize) -> [String; TOGETHER] {
+fn keys(number: usize) -> [String; TXN_KEYS] {
     ["a", "b", "c"].map(|part| format!("{PREFIX}{number:06}/{part}"))
 }
 
@@ -44,7 +44,7 @@ fn keys(number: usize) -> [String; TOGETHER] {
 fn write(clients: &[Client]) -> (JoinHandle<()>, Arc<AtomicI64>) {
     let newest = Arc::new(AtomicI64::new(0));
     let clients = clients[..COUNT].to_vec();
-    let told = Arc::clone(&newest);
+    let received = Arc::clone(&newest);
     let writing = tokio::spawn(async move {
         for number in 0.. {
             let put = |key: String| RequestOp {
@@ -60,12 +60,12 @@ fn write(clients: &[Client]) -> (JoinHandle<()>, Arc<AtomicI64>) {
             let mut kv = KvClient::new(clients[number % COUNT].channel());
             // Ignore failures here. The test determines at the end whether the failed requests took
             // effect.
-            if let Ok(Ok(answer)) = tokio::time::timeout(REQUEST_TIMEOUT, kv.txn(txn)).await {
-                let header = answer
+            if let Ok(Ok(response)) = tokio::time::timeout(REQUEST_TIMEOUT, kv.txn(txn)).await {
+                let header = response
                     .into_inner()
                     .header
                     .expect("response should have a header");
-                told.fetch_max(header.revision, Ordering::Relaxed);
+                received.fetch_max(header.revision, Ordering::Relaxed);
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -74,36 +74,37 @@ fn write(clients: &[Client]) -> (JoinHandle<()>, Arc<AtomicI64>) {
 }
 
 /// Writes the last key. Returns its revision.
-async fn write_last(three: &mut TestCluster) -> i64 {
-    let put = async |three: &TestCluster| {
-        for client in &three.clients[..COUNT] {
-            if let Outcome::Acknowledged { revision } = client.put(LAST, "", REQUEST_TIMEOUT).await
+async fn write_last(cluster: &mut TestCluster) -> i64 {
+    let put = async |cluster: &TestCluster| {
+        for client in &cluster.clients[..COUNT] {
+            if let Outcome::Acknowledged { revision } =
+                client.put(LAST_KEY, "", REQUEST_TIMEOUT).await
             {
                 return Some(revision);
             }
         }
         None
     };
-    three.until("the last write", put).await
+    cluster.until("the last write", put).await
 }
 
 fn next(received: &ReceivedEvents) -> i64 {
     received.last_key_value().map_or(1, |(last, _)| *last) + 1
 }
 
-/// Reads watch events from one member until the member fails or has sent `ANSWERS` responses.
+/// Reads watch events from one member until the member fails or has sent `RESPONSES` responses.
 /// Returns whether the event for the last write was received. Each revision must arrive exactly
 /// once and with all of its events.
 async fn listen(client: &Client, received: &mut ReceivedEvents) -> Result<bool, Status> {
     let first = RequestUnion::CreateRequest(watch(PREFIX, END, next(received)));
     let mut watches = Watches::open_with(client.channel(), first, false).await?;
-    for _ in 0..ANSWERS {
-        let Some(answer) = watches.next_or_end().await? else {
+    for _ in 0..RESPONSES {
+        let Some(response) = watches.next_or_end().await? else {
             return Ok(false);
         };
-        assert!(!answer.canceled, "{answer:?}");
+        assert!(!response.canceled, "{response:?}");
         let next = next(received);
-        for event in answer.events {
+        for event in response.events {
             let kv = event.kv.expect("event should have a key");
             assert!(
                 kv.mod_revision >= next,
@@ -111,7 +112,7 @@ async fn listen(client: &Client, received: &mut ReceivedEvents) -> Result<bool, 
                 kv.mod_revision
             );
             let key = String::from_utf8(kv.key.into()).expect("value should be UTF-8");
-            let is_last = key == LAST;
+            let is_last = key == LAST_KEY;
             received.entry(kv.mod_revision).or_default().push(key);
             if is_last {
                 return Ok(true);
@@ -122,10 +123,10 @@ async fn listen(client: &Client, received: &mut ReceivedEvents) -> Result<bool, 
 }
 
 /// Returns all written keys, by revision.
-async fn written(three: &mut TestCluster) -> ReceivedEvents {
+async fn written(cluster: &mut TestCluster) -> ReceivedEvents {
     let send_request =
-        async |three: &TestCluster| three.clients[0].get_all(PREFIX, None).await.ok();
-    let (_, keys) = three.until("all keys", send_request).await;
+        async |cluster: &TestCluster| cluster.clients[0].get_all(PREFIX, None).await.ok();
+    let (_, keys) = cluster.until("all keys", send_request).await;
     let mut written = ReceivedEvents::new();
     for kv in keys {
         let key = String::from_utf8(kv.key.into()).expect("value should be UTF-8");
@@ -137,8 +138,8 @@ async fn written(three: &mut TestCluster) -> ReceivedEvents {
 /// Asserts that the watcher received every event up to the test's final write. Later revisions are
 /// ignored, because a write that was still in flight when the writer stopped may be committed after
 /// the final write.
-async fn assert_complete(received: &ReceivedEvents, three: &mut TestCluster) {
-    let written = written(three).await;
+async fn assert_complete(received: &ReceivedEvents, cluster: &mut TestCluster) {
+    let written = written(cluster).await;
     let revisions = 0..next(received);
     let wrong = revisions.filter(|revision| received.get(revision) != written.get(revision));
     let wrong: Vec<_> = wrong
@@ -153,43 +154,43 @@ async fn assert_complete(received: &ReceivedEvents, three: &mut TestCluster) {
 #[test]
 fn watcher_switching_members_receives_each_revision_once() {
     block_on(async {
-        let mut three = TestCluster::start(&OFTEN_KILLED).await;
-        let (writing, newest) = write(&three.clients);
-        let clients = three.clients.clone();
+        let mut cluster = TestCluster::start(&FAST_FAILOVER).await;
+        let (writing, newest) = write(&cluster.clients);
+        let clients = cluster.clients.clone();
         let watcher = tokio::spawn(async move {
             let mut received = ReceivedEvents::new();
-            let mut moves = 0;
+            let mut switches = 0;
             // If the member was killed, move on to the next one.
             while !matches!(
-                listen(&clients[moves % COUNT], &mut received).await,
+                listen(&clients[switches % COUNT], &mut received).await,
                 Ok(true)
             ) {
-                moves += 1;
+                switches += 1;
             }
-            (received, moves)
+            (received, switches)
         });
         for _ in 0..KILLS {
-            let goal = newest.load(Ordering::Relaxed) + 60;
+            let target = newest.load(Ordering::Relaxed) + 60;
             let has_more =
-                async |_: &TestCluster| (newest.load(Ordering::Relaxed) >= goal).then_some(());
-            three.until("more writes", has_more).await;
-            let leader = three.all_follow().await;
-            three.replicas.kill(leader);
-            let goal = newest.load(Ordering::Relaxed) + 5;
+                async |_: &TestCluster| (newest.load(Ordering::Relaxed) >= target).then_some(());
+            cluster.until("more writes", has_more).await;
+            let leader = cluster.wait_for_leader().await;
+            cluster.replicas.kill(leader);
+            let target = newest.load(Ordering::Relaxed) + 5;
             let has_more =
-                async |_: &TestCluster| (newest.load(Ordering::Relaxed) >= goal).then_some(());
-            three
+                async |_: &TestCluster| (newest.load(Ordering::Relaxed) >= target).then_some(());
+            cluster
                 .until("writes while the member is down", has_more)
                 .await;
-            three.replicas.start(leader);
+            cluster.replicas.start(leader);
         }
-        three.all_follow().await;
+        cluster.wait_for_leader().await;
         writing.abort();
         drop(writing.await);
-        write_last(&mut three).await;
-        let (received, moves) = watcher.await.expect("watcher should receive no duplicates");
-        assert_complete(&received, &mut three).await;
-        println!("{} revisions at {moves} members", received.len());
+        write_last(&mut cluster).await;
+        let (received, switches) = watcher.await.expect("watcher should receive no duplicates");
+        assert_complete(&received, &mut cluster).await;
+        println!("{} revisions at {switches} members", received.len());
     });
 }
 
@@ -198,46 +199,49 @@ fn watcher_switching_members_receives_each_revision_once() {
 #[test]
 fn watch_across_snapshot_misses_nothing_or_is_canceled() {
     block_on(async {
-        let mut three = TestCluster::start(&["--snapshot-count=20"]).await;
+        let mut cluster = TestCluster::start(&["--snapshot-count=20"]).await;
         for is_compacted in [false, true] {
-            let behind = (three.all_follow().await + 1) % COUNT;
-            let mut received = written(&mut three).await;
-            three.replicas.kill(behind);
-            let (writing, newest) = write(&three.clients);
-            let goal = next(&received) + 200;
+            let lagging = (cluster.wait_for_leader().await + 1) % COUNT;
+            let mut received = written(&mut cluster).await;
+            cluster.replicas.kill(lagging);
+            let (writing, newest) = write(&cluster.clients);
+            let target = next(&received) + 200;
             let has_more =
-                async |_: &TestCluster| (newest.load(Ordering::Relaxed) >= goal).then_some(());
-            three
+                async |_: &TestCluster| (newest.load(Ordering::Relaxed) >= target).then_some(());
+            cluster
                 .until("writes while the member is down", has_more)
                 .await;
             writing.abort();
             drop(writing.await);
-            let revision = write_last(&mut three).await;
+            let revision = write_last(&mut cluster).await;
             if is_compacted {
                 let request = CompactionRequest {
                     revision,
                     physical: false,
                 };
-                let mut kv = KvClient::new(three.clients[(behind + 1) % COUNT].channel());
+                let mut kv = KvClient::new(cluster.clients[(lagging + 1) % COUNT].channel());
                 kv.compact(request)
                     .await
                     .expect("compaction should succeed");
             }
-            three.replicas.start(behind);
-            let client = three.clients[behind].clone();
+            cluster.replicas.start(lagging);
+            let client = cluster.clients[lagging].clone();
             if is_compacted {
                 let open = async |_: &TestCluster| {
                     let first = RequestUnion::CreateRequest(watch(PREFIX, END, next(&received)));
                     let opened = Watches::open_with(client.channel(), first, false);
                     opened.await.ok()
                 };
-                let mut watches = three.until("a watch on the restarted member", open).await;
+                let mut watches = cluster.until("a watch on the restarted member", open).await;
                 assert!(watches.next().await.created);
-                let told = watches.next().await;
-                assert_eq!((told.canceled, told.compact_revision), (true, revision));
+                let received = watches.next().await;
+                assert_eq!(
+                    (received.canceled, received.compact_revision),
+                    (true, revision)
+                );
             } else {
                 while !matches!(listen(&client, &mut received).await, Ok(true)) {}
-                assert_complete(&received, &mut three).await;
+                assert_complete(&received, &mut cluster).await;
             }
         }
     });

@@ -1,15 +1,15 @@
 //! Different spellings of an address must identify the same member.
 
 use crate::common::{Server, free_port};
-use crate::ctl::{rejected, soon};
+use crate::ctl::{rejected, retry};
 
 /// Adds a member by host name, then starts it with its IP address using `start`.
 fn joins_by_its_address(start: impl Fn(&str, &str) -> Server) {
-    let first = Server::ours();
+    let first = Server::single();
     let port = free_port();
-    soon(&first.client_url, &["put", "key", "value"]);
+    retry(&first.client_url, &["put", "key", "value"]);
     let added = format!("http://LocalHost:{port}");
-    soon(
+    retry(
         &first.client_url,
         &["member", "add", "two", "--learner", "--peer-urls", &added],
     );
@@ -17,11 +17,13 @@ fn joins_by_its_address(start: impl Fn(&str, &str) -> Server) {
     let member = member.replace("127.0.0.1", "localhost");
     let second = start(&format!("http://127.0.0.1:{port}"), &member);
     assert_eq!(
-        soon(&second.client_url, &["get", "key", "--consistency=s"]),
+        retry(&second.client_url, &["get", "key", "--consistency=s"]),
         "key\nvalue\n"
     );
     assert_eq!(
-        soon(&first.client_url, &["member", "list"]).lines().count(),
+        retry(&first.client_url, &["member", "list"])
+            .lines()
+            .count(),
         2
     );
 }
@@ -40,7 +42,7 @@ fn join_reuses_member_added_under_another_spelling() {
 
 #[test]
 fn duplicate_address_in_another_spelling_is_rejected() {
-    let server = Server::ours();
+    let server = Server::single();
     let add = [
         "member",
         "add",
@@ -49,7 +51,7 @@ fn duplicate_address_in_another_spelling_is_rejected() {
         "--peer-urls",
         "http://[::1]:1",
     ];
-    let added = soon(&server.client_url, &add);
+    let added = retry(&server.client_url, &add);
     let id = added
         .split_whitespace()
         .nth(1)

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::accounts::{Accounts, ROOT};
 use crate::backup::{identity, logged, remove_data};
 use crate::common::{PROGRAM, Server, free_port, http, temp_dir};
-use crate::ctl::{after, revision, soon};
+use crate::ctl::{after, retry, revision};
 use crate::page::frames;
 
 const BUMP: i64 = 1_000_000_000;
@@ -23,19 +23,19 @@ const BUMP: i64 = 1_000_000_000;
 struct Archive {
     url: String,
     key: String,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Archive {
     fn new() -> Self {
-        let folder = temp_dir();
+        let dir = temp_dir();
         let [url, key] =
-            ["store/archive", "key"].map(|name| folder.path().join(name).display().to_string());
+            ["store/archive", "key"].map(|name| dir.path().join(name).display().to_string());
         fs::write(&key, "0123456789abcdef0123456789abcdef\n").expect("write should succeed");
         Self {
             url,
             key,
-            _folder: folder,
+            _dir: dir,
         }
     }
 
@@ -50,19 +50,19 @@ impl Archive {
     }
 
     /// Runs a subcommand of `archive`, and returns its output or its error.
-    fn look(&self, args: &[&str]) -> Result<String, String> {
-        ended(&[&["archive"], args, &self.flags()[..4]].concat())
+    fn inspect(&self, args: &[&str]) -> Result<String, String> {
+        outcome(&[&["archive"], args, &self.flags()[..4]].concat())
     }
 
-    fn restore(&self, server: &Server, moment: &[&str]) -> Result<String, String> {
+    fn restore(&self, server: &Server, point_in_time: &[&str]) -> Result<String, String> {
         let identity = identity(server);
         let identity: Vec<&str> = identity.iter().map(String::as_str).collect();
-        ended(
+        outcome(
             &[
                 &["snapshot", "restore", &self.url],
                 &self.flags()[2..4],
                 &identity,
-                moment,
+                point_in_time,
             ]
             .concat(),
         )
@@ -70,20 +70,20 @@ impl Archive {
 
     /// Writes a value and waits until it has been archived.
     fn put(&self, endpoints: &str, value: &str) {
-        soon(endpoints, &["put", "key", value]);
+        retry(endpoints, &["put", "key", value]);
         until(value, || {
-            let list = self.look(&["list"]).unwrap_or_default();
+            let list = self.inspect(&["list"]).unwrap_or_default();
             let history = list
                 .lines()
                 .filter_map(|line| line.strip_prefix("timeline "))
                 .next_back();
-            let get = |id: &str| self.look(&["get", "key", "--from-timeline", &id[..16]]);
+            let get = |id: &str| self.inspect(&["get", "key", "--from-timeline", &id[..16]]);
             history.map(get) == Some(Ok(format!("key\n{value}\n")))
         });
     }
 }
 
-fn ended(args: &[&str]) -> Result<String, String> {
+fn outcome(args: &[&str]) -> Result<String, String> {
     match logged(args) {
         (Some(0), out, _) => Ok(out),
         (_, _, error) => Err(error),
@@ -92,8 +92,8 @@ fn ended(args: &[&str]) -> Result<String, String> {
 
 /// Bootstraps a server without the archive, so that it is not checked, and then enables it.
 fn start_then_enable(archive: &Archive, flags: &[&str]) -> Server {
-    let mut server = Server::ours_with(&[&archive.flags()[4..], flags].concat());
-    soon(&server.client_url, &["get", "key"]);
+    let mut server = Server::single_with(&[&archive.flags()[4..], flags].concat());
+    retry(&server.client_url, &["get", "key"]);
     server.kill();
     server.set_flag("--archive-url", &archive.url);
     server.set_flag("--archive-key-file", &archive.key);
@@ -112,70 +112,80 @@ fn endpoints(servers: &[Server]) -> String {
 #[test]
 fn restore_undoes_accidental_deletion_of_all_keys() {
     let archive = Archive::new();
-    let often = ["--archive-snapshot-interval=200ms"];
-    let mut three = Server::three_with(&[&archive.flags()[..], &often].concat());
-    let all = endpoints(&three);
+    let frequent_snapshots = ["--archive-snapshot-interval=200ms"];
+    let mut servers = Server::three_with(&[&archive.flags()[..], &frequent_snapshots].concat());
+    let all = endpoints(&servers);
     archive.put(&all, "good");
-    let good = Utc::after(SystemTime::now()).to_string();
+    let before_deletion = Utc::after(SystemTime::now()).to_string();
     let good_revision = revision(&all);
-    let is_over = || archive.look(&["get", "key", "--at", &good]).is_ok();
-    until("the cluster's clock to pass that time", is_over);
-    soon(&all, &["del", "--prefix", ""]);
+    let is_archived = || {
+        archive
+            .inspect(&["get", "key", "--at", &before_deletion])
+            .is_ok()
+    };
+    until("the cluster's clock to pass that time", is_archived);
+    retry(&all, &["del", "--prefix", ""]);
     archive.put(&all, "later");
     let snapshots = || {
-        let list = archive.look(&["list"]).expect("listing should succeed");
+        let list = archive.inspect(&["list"]).expect("listing should succeed");
         let count = after(&list, ": ").split(' ').next().map(str::parse::<u32>);
         count
             .expect("list should contain a snapshot count")
             .expect("value should be a number")
     };
-    let so_far = snapshots();
+    let existing = snapshots();
     until("a snapshot after the deletion", || {
-        soon(&all, &["put", "key", "later"]);
-        snapshots() > so_far + 1
+        retry(&all, &["put", "key", "later"]);
+        snapshots() > existing + 1
     });
 
     let deletions = archive
-        .look(&["deletions"])
+        .inspect(&["deletions"])
         .expect("listing should succeed");
-    let the_one = format!(
+    let expected = format!(
         ": 1 key \"key\"; to restore the preceding state, use --revision {good_revision}\n"
     );
     assert!(
-        deletions.ends_with(&the_one) && deletions.lines().count() == 2,
+        deletions.ends_with(&expected) && deletions.lines().count() == 2,
         "{deletions}"
     );
     let good_revision = good_revision.to_string();
-    for moment in [
-        ["--at", &good],
+    for point_in_time in [
+        ["--at", &before_deletion],
         ["--revision", &good_revision],
         ["--rev", &good_revision],
     ] {
-        let value = archive.look(&["get", "key", "--print-value-only", moment[0], moment[1]]);
+        let value = archive.inspect(&[
+            "get",
+            "key",
+            "--print-value-only",
+            point_in_time[0],
+            point_in_time[1],
+        ]);
         assert_eq!(value.as_deref(), Ok("good\n"));
     }
-    let before = archive.look(&["list"]).expect("listing should succeed");
-    let in_use = archive.restore(&three[0], &["--at", &good, "--dry-run"]);
+    let before = archive.inspect(&["list"]).expect("listing should succeed");
+    let in_use = archive.restore(&servers[0], &["--at", &before_deletion, "--dry-run"]);
     assert!(in_use.is_err_and(|error| error.contains("is not empty")));
     let dry_run = [
         "snapshot",
         "restore",
         &archive.url,
         "--at",
-        &good,
+        &before_deletion,
         "--dry-run",
     ];
-    let proof =
-        ended(&[&dry_run, &archive.flags()[2..4]].concat()).expect("dry run should succeed");
+    let report =
+        outcome(&[&dry_run, &archive.flags()[2..4]].concat()).expect("dry run should succeed");
     assert!(
-        proof.starts_with(&format!(
-            "can be restored: revision {good_revision} at {good}"
+        report.starts_with(&format!(
+            "can be restored: revision {good_revision} at {before_deletion}"
         )),
-        "{proof}"
+        "{report}"
     );
     assert_eq!(
         archive
-            .look(&["list"])
+            .inspect(&["list"])
             .expect("listing should succeed")
             .lines()
             .count(),
@@ -183,31 +193,31 @@ fn restore_undoes_accidental_deletion_of_all_keys() {
     );
 
     let highest = revision(&all);
-    three.iter_mut().for_each(Server::kill);
-    three.iter().for_each(remove_data);
+    servers.iter_mut().for_each(Server::kill);
+    servers.iter().for_each(remove_data);
     let first = archive
-        .restore(&three[0], &["--at", &good])
+        .restore(&servers[0], &["--at", &before_deletion])
         .expect("restore should succeed");
     let history = &after(&first, "`--timeline ")[..16];
-    let again = archive
-        .restore(&three[1], &["--at", &good])
+    let error = archive
+        .restore(&servers[1], &["--at", &before_deletion])
         .expect_err("second restore should require --timeline");
     assert!(
-        again.contains(&format!("`--timeline {history}`")),
-        "{again}"
+        error.contains(&format!("`--timeline {history}`")),
+        "{error}"
     );
-    for server in &three[1..] {
+    for server in &servers[1..] {
         archive
             .restore(server, &["--timeline", history])
             .expect("restore should succeed");
     }
-    three.iter_mut().for_each(Server::restart);
-    for server in &three {
-        assert_eq!(soon(&server.client_url, &["get", "key"]), "key\ngood\n");
+    servers.iter_mut().for_each(Server::restart);
+    for server in &servers {
+        assert_eq!(retry(&server.client_url, &["get", "key"]), "key\ngood\n");
         assert_eq!(revision(&server.client_url), highest + BUMP);
     }
     archive.put(&all, "restored");
-    let list = archive.look(&["list"]).expect("listing should succeed");
+    let list = archive.inspect(&["list"]).expect("listing should succeed");
     assert_eq!(list.matches("\ntimeline ").count(), 1, "{list}");
     assert!(
         list.contains(&format!(
@@ -221,15 +231,15 @@ fn restore_undoes_accidental_deletion_of_all_keys() {
 #[test]
 fn restore_to_the_revision_before_a_deletion_keeps_authentication() {
     let archive = Archive::new();
-    let mut server = Server::ours_with(&[&archive.flags()[..], &["--name", "default"]].concat());
+    let mut server = Server::single_with(&[&archive.flags()[..], &["--name", "default"]].concat());
     let url = server.client_url.clone();
     archive.put(&url, "secret");
     let before = revision(&url).to_string();
     Accounts::at(&url).enable_with_root();
-    soon(&url, &[ROOT, "del", "key"]);
+    retry(&url, &[ROOT, "del", "key"]);
     until("the deletion", || {
         archive
-            .look(&["get", "key"])
+            .inspect(&["get", "key"])
             .is_ok_and(|output| output.is_empty())
     });
     server.kill();
@@ -237,27 +247,27 @@ fn restore_to_the_revision_before_a_deletion_keeps_authentication() {
 
     archive.restore(&server, &["--revision", &before]).unwrap();
     server.restart();
-    let value = soon(&url, &[ROOT, "get", "key"]);
+    let value = retry(&url, &[ROOT, "get", "key"]);
     assert_eq!(value, "key\nsecret\n");
-    assert!(ended(&["--endpoints", &url, "get", "key"]).is_err());
+    assert!(outcome(&["--endpoints", &url, "get", "key"]).is_err());
 }
 
 #[test]
 fn deletions_include_keys_of_a_lease() {
     let archive = Archive::new();
-    let server = Server::ours_with(&archive.flags());
+    let server = Server::single_with(&archive.flags());
     let url = &server.client_url;
     archive.put(url, "first");
-    let granted = soon(url, &["lease", "grant", "600"]);
+    let granted = retry(url, &["lease", "grant", "600"]);
     let lease = granted.split(' ').nth(1).unwrap();
     for key in ["/services/a", "/services/b"] {
-        soon(url, &["put", key, "up", "--lease", lease]);
+        retry(url, &["put", key, "up", "--lease", lease]);
     }
     let before = revision(url);
-    soon(url, &["lease", "revoke", lease]);
+    retry(url, &["lease", "revoke", lease]);
     archive.put(url, "last");
 
-    let deletions = archive.look(&["deletions"]).unwrap();
+    let deletions = archive.inspect(&["deletions"]).unwrap();
     let what = "2 keys with prefix \"/services/\" (lease expired or revoked)";
     let line = format!("{what}; to restore the preceding state, use --revision {before}\n");
     assert!(deletions.ends_with(&line), "{deletions}");
@@ -266,29 +276,29 @@ fn deletions_include_keys_of_a_lease() {
 #[test]
 fn recovered_cluster_continues_above_all_archived_revisions() {
     let archive = Archive::new();
-    let mut three = Server::three_with(&archive.flags());
-    archive.put(&endpoints(&three), "old");
-    soon(&three[0].client_url, &["get", "key"]);
-    let highest = revision(&three[0].client_url);
-    three.iter_mut().for_each(Server::kill);
-    remove_data(&three[1]);
+    let mut servers = Server::three_with(&archive.flags());
+    archive.put(&endpoints(&servers), "old");
+    retry(&servers[0].client_url, &["get", "key"]);
+    let highest = revision(&servers[0].client_url);
+    servers.iter_mut().for_each(Server::kill);
+    remove_data(&servers[1]);
     archive
-        .restore(&three[1], &[])
+        .restore(&servers[1], &[])
         .expect("restore should succeed");
 
     let recover = [
         "recover",
         "--accept-data-loss",
         "--data-dir",
-        &three[0].flag("--data-dir"),
+        &servers[0].flag("--data-dir"),
     ];
-    ended(&[&recover[..], &archive.flags()[..4]].concat()).expect("recovery should succeed");
-    three[0].restart();
-    assert!(revision(&three[0].client_url) >= highest + 2 * BUMP);
-    archive.put(&three[0].client_url, "recovered");
+    outcome(&[&recover[..], &archive.flags()[..4]].concat()).expect("recovery should succeed");
+    servers[0].restart();
+    assert!(revision(&servers[0].client_url) >= highest + 2 * BUMP);
+    archive.put(&servers[0].client_url, "recovered");
     assert_eq!(
         archive
-            .look(&["list"])
+            .inspect(&["list"])
             .expect("listing should succeed")
             .matches("\ntimeline ")
             .count(),
@@ -299,25 +309,24 @@ fn recovered_cluster_continues_above_all_archived_revisions() {
 #[test]
 fn archive_lag_is_reported_in_status_metrics_dashboard_and_log() {
     let archive = Archive::new();
-    let page = format!("127.0.0.1:{}", free_port());
-    let in_the_way = std::path::Path::new(&archive.url)
+    let dashboard = format!("127.0.0.1:{}", free_port());
+    let obstacle = std::path::Path::new(&archive.url)
         .parent()
         .expect("path should have a parent");
-    fs::write(in_the_way, "a file in place of the store's directory")
-        .expect("write should succeed");
-    let page_url = format!("--listen-dashboard-urls=http://{page}");
+    fs::write(obstacle, "a file in place of the store's directory").expect("write should succeed");
+    let page_url = format!("--listen-dashboard-urls=http://{dashboard}");
     let server = start_then_enable(&archive, &[&page_url]);
-    soon(&server.client_url, &["put", "key", "it is taken"]);
+    retry(&server.client_url, &["put", "key", "it is taken"]);
 
-    let told = || {
-        let behind = "\nlittle_raft_archive_lagging_since_timestamp_seconds 1";
-        let status = soon(&server.client_url, &["endpoint", "status"]);
+    let is_reported = || {
+        let metric = "\nlittle_raft_archive_lagging_since_timestamp_seconds 1";
+        let status = retry(&server.client_url, &["endpoint", "status"]);
         [
             status.contains("the archive has been lagging since 2"),
-            http(server.address(), "/metrics").contains(behind),
+            http(server.address(), "/metrics").contains(metric),
         ]
     };
-    until("status and metrics", || told() == [true; 2]);
+    until("status and metrics", || is_reported() == [true; 2]);
     until("a warning", || {
         server
             .logged()
@@ -326,14 +335,14 @@ fn archive_lag_is_reported_in_status_metrics_dashboard_and_log() {
     let is_shown =
         |replica: &littleraft_dashboard::frame::Replica| replica.archive_behind_since.is_some();
     assert!(
-        frames(&page, "")
+        frames(&dashboard, "")
             .take(600)
             .any(|frame| frame.replicas.iter().any(is_shown))
     );
 
-    fs::remove_file(in_the_way).expect("path should exist");
+    fs::remove_file(obstacle).expect("path should exist");
     archive.put(&server.client_url, "it is archived");
-    until("status and metrics", || told() == [false; 2]);
+    until("status and metrics", || is_reported() == [false; 2]);
     until("the recovery to be logged", || {
         server.logged().contains("the archive is up to date again")
     });
@@ -342,27 +351,27 @@ fn archive_lag_is_reported_in_status_metrics_dashboard_and_log() {
 #[test]
 fn member_without_archive_key_warns_before_becoming_leader() {
     let archive = Archive::new();
-    let mut three = Server::three_with(&archive.flags());
-    archive.put(&endpoints(&three), "value");
-    three[2].stop();
-    soon(
-        &endpoints(&three[..2]),
+    let mut servers = Server::three_with(&archive.flags());
+    archive.put(&endpoints(&servers), "value");
+    servers[2].stop();
+    retry(
+        &endpoints(&servers[..2]),
         &["put", "key", "another one leads"],
     );
-    three[2].drop_flag("--archive-key-file");
-    three[2].restart();
+    servers[2].drop_flag("--archive-key-file");
+    servers[2].restart();
     let warning = "as leader: the archive is encrypted";
-    until(warning, || three[2].logged().contains(warning));
+    until(warning, || servers[2].logged().contains(warning));
 }
 
 #[test]
 fn invalid_restore_reports_error_and_leaves_no_files() {
     let archive = Archive::new();
-    let mut server = Server::ours_with(&[&archive.flags()[..], &["--name", "default"]].concat());
+    let mut server = Server::single_with(&[&archive.flags()[..], &["--name", "default"]].concat());
     archive.put(&server.client_url, "value");
     server.stop();
     remove_data(&server);
-    for (moment, says) in [
+    for (point_in_time, expected) in [
         (
             ["--at", "2001-01-01 00:00"],
             "is before the oldest restorable time",
@@ -371,12 +380,14 @@ fn invalid_restore_reports_error_and_leaves_no_files() {
         (["--revision", "77"], "no timeline contains this revision"),
         (["--timeline", "abc"], "timeline 0000000000000abc not found"),
     ] {
-        let rejected = archive.restore(&server, &moment).expect_err(says);
-        assert!(rejected.contains(says), "{rejected}");
+        let rejected = archive
+            .restore(&server, &point_in_time)
+            .expect_err(expected);
+        assert!(rejected.contains(expected), "{rejected}");
     }
     let data_dir = server.flag("--data-dir");
     assert!(!fs::exists(&data_dir).expect("existence check should succeed"));
-    for (args, says) in [
+    for (args, expected) in [
         (
             &["archive", "list", &archive.url][..],
             "pass its key with --archive-key-file",
@@ -390,26 +401,26 @@ fn invalid_restore_reports_error_and_leaves_no_files() {
             "expected s3://bucket/prefix",
         ),
     ] {
-        let rejected = ended(args).expect_err(says);
-        assert!(rejected.contains(says), "{rejected}");
+        let rejected = outcome(args).expect_err(expected);
+        assert!(rejected.contains(expected), "{rejected}");
     }
 }
 
 #[test]
 fn read_only_restore_starts_a_cluster_without_writing_the_archive() {
     let archive = Archive::new();
-    let mut three = Server::three_with_elections(&archive.flags());
-    archive.put(&endpoints(&three), "value");
-    three.iter_mut().for_each(Server::kill);
-    let before = archive.look(&["list"]);
-    for server in &three {
+    let mut servers = Server::three_with_elections(&archive.flags());
+    archive.put(&endpoints(&servers), "value");
+    servers.iter_mut().for_each(Server::kill);
+    let before = archive.inspect(&["list"]);
+    for server in &servers {
         remove_data(server);
         archive.restore(server, &["--read-only"]).expect("restore");
     }
-    assert_eq!(archive.look(&["list"]), before);
-    three.iter_mut().for_each(Server::restart);
-    for server in &three {
-        assert_eq!(soon(&server.client_url, &["get", "key"]), "key\nvalue\n");
+    assert_eq!(archive.inspect(&["list"]), before);
+    servers.iter_mut().for_each(Server::restart);
+    for server in &servers {
+        assert_eq!(retry(&server.client_url, &["get", "key"]), "key\nvalue\n");
     }
 }
 
@@ -424,17 +435,17 @@ fn interrupt_removes_the_temporary_directory() {
         &["snapshot", "restore", "s3://bucket"],
         &["snapshot", "restore", "s3://bucket", "--dry-run"],
     ] {
-        let folder = temp_dir();
+        let dir = temp_dir();
         let mut command = Command::new(PROGRAM);
-        command.args(args).current_dir(folder.path()).env_clear();
+        command.args(args).current_dir(dir.path()).env_clear();
         command
-            .env("TMPDIR", folder.path())
+            .env("TMPDIR", dir.path())
             .env("AWS_ENDPOINT_URL", &endpoint);
         let mut child = command
             .env("AWS_SKIP_SIGNATURE", "true")
             .spawn()
             .expect("spawn");
-        let files = || fs::read_dir(folder.path()).expect("list").count();
+        let files = || fs::read_dir(dir.path()).expect("list").count();
         until("the temporary directory", || files() > 0);
         kill_process(Pid::from_child(&child), Signal::INT).expect("signal");
         let status = child.wait().expect("wait");
@@ -452,17 +463,17 @@ fn hangup_removes_the_temporary_directory_unless_it_is_ignored() {
         ("--default-signal=HUP", false),
         ("--ignore-signal=HUP", true),
     ] {
-        let folder = temp_dir();
+        let dir = temp_dir();
         let mut child = Command::new("/usr/bin/env")
             .args([disposition, PROGRAM])
             .args(["archive", "get", "key", "--archive-url=s3://bucket"])
             .env_clear()
-            .env("TMPDIR", folder.path())
+            .env("TMPDIR", dir.path())
             .env("AWS_ENDPOINT_URL", &endpoint)
             .env("AWS_SKIP_SIGNATURE", "true")
             .spawn()
             .expect("spawn");
-        let files = || fs::read_dir(folder.path()).expect("list").count();
+        let files = || fs::read_dir(dir.path()).expect("list").count();
         until("the temporary directory", || files() > 0);
         let pid = Pid::from_child(&child);
         kill_process(pid, Signal::HUP).expect("signal");
@@ -484,54 +495,54 @@ fn hangup_removes_the_temporary_directory_unless_it_is_ignored() {
 #[test]
 fn deletions_fall_back_to_an_older_snapshot() {
     let archive = Archive::new();
-    let often = ["--archive-snapshot-interval=200ms"];
-    let mut server = Server::ours_with(&[&archive.flags()[..], &often].concat());
+    let frequent_snapshots = ["--archive-snapshot-interval=200ms"];
+    let mut server = Server::single_with(&[&archive.flags()[..], &frequent_snapshots].concat());
     archive.put(&server.client_url, "value");
-    let list = archive.look(&["list"]).unwrap();
-    let folder = format!(
+    let list = archive.inspect(&["list"]).unwrap();
+    let dir = format!(
         "{}/{}/snapshots",
         archive.url,
         &after(&list, "timeline ")[..16]
     );
     let snapshots = || {
-        let paths = fs::read_dir(&folder)
+        let paths = fs::read_dir(&dir)
             .unwrap()
             .map(|entry| entry.unwrap().path());
         // The file name of an unfinished upload contains a `#`.
         Vec::from_iter(paths.filter(|path| !path.to_string_lossy().contains('#')))
     };
     until("a second snapshot", || {
-        soon(&server.client_url, &["put", "key", "value"]);
+        retry(&server.client_url, &["put", "key", "value"]);
         snapshots().len() > 1
     });
     server.stop();
     fs::write(snapshots().iter().max().unwrap(), "garbage").unwrap();
     let deletions = archive
-        .look(&["deletions", "--since", "2100-01-01 00:00"])
+        .inspect(&["deletions", "--since", "2100-01-01 00:00"])
         .unwrap();
     assert!(deletions.contains("has no deletion"), "{deletions}");
 }
 
 #[test]
 fn archive_does_not_contain_token_signing_key() {
-    let folder = temp_dir();
-    let url = folder.path().join("archive").display().to_string();
-    let mut server = Server::ours_with(&["--archive-url", &url, "--archive-max-lag=100ms"]);
+    let dir = temp_dir();
+    let url = dir.path().join("archive").display().to_string();
+    let mut server = Server::single_with(&["--archive-url", &url, "--archive-max-lag=100ms"]);
     let has_published = || server.logged().contains("published this member's name");
     until("the member's key to be in the log", has_published);
-    soon(&server.client_url, &["put", "key", "value"]);
+    retry(&server.client_url, &["put", "key", "value"]);
     let has_begun = || {
-        ended(&["archive", "get", "key", "--archive-url", &url])
+        outcome(&["archive", "get", "key", "--archive-url", &url])
             .is_ok_and(|output| !output.is_empty())
     };
     until("the archive", has_begun);
     server.stop();
 
     let mut unpacked = Vec::new();
-    unpack(folder.path(), &mut unpacked);
+    unpack(dir.path(), &mut unpacked);
     let has = |bytes: &[u8]| unpacked.windows(bytes.len()).any(|window| window == bytes);
     let pem =
-        fs::read_to_string(server.folder.path().join("data/token.key")).expect("path should exist");
+        fs::read_to_string(server.dir.path().join("data/token.key")).expect("path should exist");
     let key = rcgen::KeyPair::from_pem(&pem).expect("key should parse");
     // In PKCS #8, the Ed25519 private key starts at offset 16.
     let secret = &key.serialized_der()[16..48];
@@ -540,8 +551,8 @@ fn archive_does_not_contain_token_signing_key() {
 
 /// Appends the decompressed contents of all objects in a directory. See `library/archive/FORMAT.md`
 /// for the layout.
-fn unpack(folder: &std::path::Path, all: &mut Vec<u8>) {
-    for path in fs::read_dir(folder)
+fn unpack(dir: &std::path::Path, all: &mut Vec<u8>) {
+    for path in fs::read_dir(dir)
         .expect("listing should succeed")
         .map(|entry| entry.expect("listing should succeed").path())
     {
@@ -556,13 +567,13 @@ fn unpack(folder: &std::path::Path, all: &mut Vec<u8>) {
 #[test]
 fn member_without_an_archive_url_warns_and_reports_the_lag() {
     let archive = Archive::new();
-    let mut three = Server::cluster(&[&archive.flags()[..], &[], &[]]);
+    let mut servers = Server::cluster(&[&archive.flags()[..], &[], &[]]);
     until("the warning", || {
-        three[1].logged().contains("has no --archive-url")
+        servers[1].logged().contains("has no --archive-url")
     });
-    three[0].kill();
+    servers[0].kill();
     until("the lag to be reported", || {
-        let metrics = http(three[1].address(), "/metrics");
+        let metrics = http(servers[1].address(), "/metrics");
         let name = "little_raft_archive_lagging_since_timestamp_seconds ";
         let mut values = metrics.lines().filter_map(|line| line.strip_prefix(name));
         values.any(|value| value != "0")
@@ -572,9 +583,10 @@ fn member_without_an_archive_url_warns_and_reports_the_lag() {
 #[test]
 fn missing_object_is_reported_by_verify_and_by_the_leader() {
     let archive = Archive::new();
-    let server = Server::ours_with(&[&archive.flags()[..4], &["--archive-max-lag=10ms"]].concat());
+    let server =
+        Server::single_with(&[&archive.flags()[..4], &["--archive-max-lag=10ms"]].concat());
     archive.put(&server.client_url, "value");
-    let report = archive.look(&["verify"]).unwrap();
+    let report = archive.inspect(&["verify"]).unwrap();
     assert!(
         report.ends_with("no object is missing or corrupt\n"),
         "{report}"
@@ -584,40 +596,40 @@ fn missing_object_is_reported_by_verify_and_by_the_leader() {
 
     let timeline = &after(&report, "timeline ")[..16];
     fs::remove_dir_all(format!("{}/{timeline}/parts", archive.url)).unwrap();
-    let error = archive.look(&["verify"]).unwrap_err();
+    let error = archive.inspect(&["verify"]).unwrap_err();
     assert!(error.contains("000001 is missing"), "{error}");
     until("the metric", || {
         metrics().contains("\nlittle_raft_archive_is_corrupt 1\n")
     });
-    let status = soon(&server.client_url, &["endpoint", "status"]);
+    let status = retry(&server.client_url, &["endpoint", "status"]);
     assert!(status.contains("archive verify"), "{status}");
 }
 
 #[test]
 fn wiped_cluster_waits_for_a_restore() {
     let archive = Archive::new();
-    let mut three = Server::three_with_elections(&archive.flags());
-    archive.put(&endpoints(&three), "old");
-    three.iter_mut().for_each(Server::kill);
-    three.iter().for_each(remove_data);
-    three.iter_mut().for_each(Server::restart);
-    for server in &three {
+    let mut servers = Server::three_with_elections(&archive.flags());
+    archive.put(&endpoints(&servers), "old");
+    servers.iter_mut().for_each(Server::kill);
+    servers.iter().for_each(remove_data);
+    servers.iter_mut().for_each(Server::restart);
+    for server in &servers {
         until("the name of the guide", || {
             server.logged().contains("apps/docs/archive.md")
         });
     }
-    for server in &mut three {
+    for server in &mut servers {
         assert!(server.stop().success());
         remove_data(server);
     }
-    let printed = archive.restore(&three[0], &[]).unwrap();
+    let printed = archive.restore(&servers[0], &[]).unwrap();
     let timeline = ["--timeline", &after(&printed, "--timeline ")[..16]];
-    for server in &three[1..] {
+    for server in &servers[1..] {
         archive.restore(server, &timeline).unwrap();
     }
-    three.iter_mut().for_each(Server::restart);
-    for server in &three {
-        assert_eq!(soon(&server.client_url, &["get", "key"]), "key\nold\n");
+    servers.iter_mut().for_each(Server::restart);
+    for server in &servers {
+        assert_eq!(retry(&server.client_url, &["get", "key"]), "key\nold\n");
         assert!(!server.logged().contains("cluster token differs"));
     }
 }
@@ -625,21 +637,24 @@ fn wiped_cluster_waits_for_a_restore() {
 #[test]
 fn wiped_member_rejoins_without_the_archive() {
     let archive = Archive::new();
-    let mut three = Server::three_with_elections(&archive.flags());
-    archive.put(&endpoints(&three), "value");
-    three.iter_mut().for_each(Server::kill);
-    remove_data(&three[0]);
-    drop(fs::remove_file(three[0].flag("--data-dir") + ".member"));
+    let mut servers = Server::three_with_elections(&archive.flags());
+    archive.put(&endpoints(&servers), "value");
+    servers.iter_mut().for_each(Server::kill);
+    remove_data(&servers[0]);
+    drop(fs::remove_file(servers[0].flag("--data-dir") + ".member"));
     let store = std::path::Path::new(&archive.url).parent().unwrap();
     fs::remove_dir_all(store).unwrap();
     fs::write(store, "a file in place of the store's directory").unwrap();
-    let before = three[0].logged().len();
-    three[0].restart();
+    let before = servers[0].logged().len();
+    servers[0].restart();
     until("the member to wait", || {
-        three[0].logged()[before..].contains("needs all initial members")
+        servers[0].logged()[before..].contains("needs all initial members")
     });
-    three[1..].iter_mut().for_each(Server::restart);
-    assert_eq!(soon(&three[0].client_url, &["get", "key"]), "key\nvalue\n");
+    servers[1..].iter_mut().for_each(Server::restart);
+    assert_eq!(
+        retry(&servers[0].client_url, &["get", "key"]),
+        "key\nvalue\n"
+    );
 }
 
 #[test]
@@ -650,48 +665,51 @@ fn writes_before_the_first_snapshot_of_a_restored_cluster_are_restorable() {
     server.kill();
     remove_data(&server);
     archive.restore(&server, &[]).unwrap();
-    let list = archive.look(&["list"]).unwrap();
+    let list = archive.inspect(&["list"]).unwrap();
     let timeline = &list.rsplit("\ntimeline ").next().unwrap()[..16];
     // A file in place of the directory makes every snapshot fail.
     fs::create_dir(format!("{}/{timeline}", archive.url)).unwrap();
     fs::write(format!("{}/{timeline}/parts", archive.url), "").unwrap();
     server.restart();
-    soon(&server.client_url, &["put", "key", "new"]);
+    retry(&server.client_url, &["put", "key", "new"]);
     let at = revision(&server.client_url).to_string();
     until("the write to be archived", || {
-        archive.look(&["get", "key", "--revision", &at]).as_deref() == Ok("key\nnew\n")
+        archive
+            .inspect(&["get", "key", "--revision", &at])
+            .as_deref()
+            == Ok("key\nnew\n")
     });
     until("the failures to be reported", || {
-        soon(&server.client_url, &["endpoint", "status"]).contains("keep failing")
+        retry(&server.client_url, &["endpoint", "status"]).contains("keep failing")
     });
 }
 
 #[test]
 fn recover_recommends_the_newer_of_survivor_and_archive() {
     let archive = Archive::new();
-    let mut three = Server::three_with(&archive.flags());
-    archive.put(&endpoints(&three), "old");
-    soon(&three[0].client_url, &["get", "key"]);
-    three[0].kill();
-    archive.put(&endpoints(&three[1..]), "new");
-    three[1..].iter_mut().for_each(Server::kill);
+    let mut servers = Server::three_with(&archive.flags());
+    archive.put(&endpoints(&servers), "old");
+    retry(&servers[0].client_url, &["get", "key"]);
+    servers[0].kill();
+    archive.put(&endpoints(&servers[1..]), "new");
+    servers[1..].iter_mut().for_each(Server::kill);
     let is_archive_newer = |server: &Server| {
         let recover = ["recover", "--data-dir", &server.flag("--data-dir")];
-        let output = ended(&[&recover[..], &archive.flags()[..4]].concat()).unwrap();
+        let output = outcome(&[&recover[..], &archive.flags()[..4]].concat()).unwrap();
         output.contains("The archive is newer")
     };
-    assert!(is_archive_newer(&three[0]) && !is_archive_newer(&three[1]));
+    assert!(is_archive_newer(&servers[0]) && !is_archive_newer(&servers[1]));
 }
 
 #[test]
 fn recover_reports_a_later_cluster_and_rejects_an_empty_archive() {
     let archive = Archive::new();
-    let mut old = Server::ours_with(&archive.flags());
+    let mut old = Server::single_with(&archive.flags());
     archive.put(&old.client_url, "old");
     old.kill();
     let data_dir = old.flag("--data-dir");
     let recover = |archive: &Archive| {
-        ended(&[&["recover", "--data-dir", &data_dir], &archive.flags()[..4]].concat())
+        outcome(&[&["recover", "--data-dir", &data_dir], &archive.flags()[..4]].concat())
     };
     let advice = "recovering it is better than a restore";
     assert!(recover(&archive).unwrap().contains(advice));
@@ -718,13 +736,13 @@ fn restore_without_the_cluster_token_is_reported() {
     for (flags, is_reported) in [(&token[..], false), (&[], true)] {
         server.kill();
         remove_data(&server);
-        let list = archive.look(&["list"]).unwrap();
+        let list = archive.inspect(&["list"]).unwrap();
         let source = ["--from-timeline", &after(&list, "timeline ")[..16]];
         archive
             .restore(&server, &[flags, &source].concat())
             .unwrap();
         server.restart();
-        soon(&server.client_url, &["get", "key"]);
+        retry(&server.client_url, &["get", "key"]);
         assert_eq!(server.logged().contains(WARNING), is_reported);
     }
 }
@@ -733,11 +751,11 @@ fn restore_without_the_cluster_token_is_reported() {
 fn offline_commands_as_root_preserve_ownership() {
     const OWNER: u32 = 65534;
     let archive = Archive::new();
-    let mut three = Server::three_with(&archive.flags());
-    archive.put(&endpoints(&three), "value");
-    soon(&three[0].client_url, &["get", "key"]);
-    three.iter_mut().for_each(Server::kill);
-    let server = three.remove(0);
+    let mut servers = Server::three_with(&archive.flags());
+    archive.put(&endpoints(&servers), "value");
+    retry(&servers[0].client_url, &["get", "key"]);
+    servers.iter_mut().for_each(Server::kill);
+    let server = servers.remove(0);
     let data_dir = server.flag("--data-dir");
     let parent = std::path::Path::new(&data_dir).parent().unwrap();
     let mut chown = Command::new("chown");
@@ -753,7 +771,7 @@ fn offline_commands_as_root_preserve_ownership() {
         assert_eq!(crate::ctl::text(&find.output().unwrap().stdout), "");
     };
     let recover = ["recover", "--accept-data-loss", "--data-dir", &data_dir];
-    ended(&[&recover[..], &archive.flags()[..4]].concat()).unwrap();
+    outcome(&[&recover[..], &archive.flags()[..4]].concat()).unwrap();
     assert_owned();
     remove_data(&server);
     archive.restore(&server, &[]).unwrap();

@@ -28,7 +28,7 @@ use crate::common::watches::{Watches, watch};
 use crate::transcript::{CHEAP_PASSWORDS, Transcript, compare};
 
 /// Wraps `message` in a request that carries `token`.
-fn by<T>(token: &str, message: T) -> Request<T> {
+fn with_token<T>(token: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
     let token = token.parse().expect("value should be valid metadata");
     request.metadata_mut().insert("token", token);
@@ -152,8 +152,8 @@ async fn prepare(auth: &mut AuthClient<Channel>, transcript: &mut Transcript) ->
     transcript.record("enable", auth.auth_enable(AuthEnableRequest {}).await);
     let root = auth.authenticate(login("root", "r")).await;
     let ann = auth.authenticate(login("ann", "a")).await;
-    let token = |answer: Result<Response<AuthenticateResponse>, Status>| {
-        answer
+    let token = |response: Result<Response<AuthenticateResponse>, Status>| {
+        response
             .expect("authentication should succeed")
             .into_inner()
             .token
@@ -168,22 +168,24 @@ async fn scenario(channel: Channel) -> Vec<String> {
     let mut lease = LeaseClient::new(channel);
     let (root, ann) = prepare(&mut auth, &mut transcript).await;
     for (name, password) in [("ann", "b"), ("nobody", "a"), ("", "")] {
-        let answer = auth.authenticate(login(name, password)).await;
-        transcript.record("login", answer);
+        let response = auth.authenticate(login(name, password)).await;
+        transcript.record("login", response);
     }
 
-    let again = auth.authenticate(by("wrong.1", login("ann", "b"))).await;
+    let again = auth
+        .authenticate(with_token("wrong.1", login("ann", "b")))
+        .await;
     transcript.record("login with an old token", again);
 
     // Test reads and writes by the user `ann`, and by clients with a missing or invalid token.
     transcript.record("nobody reads", kv.range(range("a", "")).await);
     transcript.record("nobody puts", kv.put(put("a")).await);
-    let wrong = kv.range(by("wrong.1", range("a", ""))).await;
+    let wrong = kv.range(with_token("wrong.1", range("a", ""))).await;
     transcript.record("wrong token", wrong);
     for key in ["a", "b", "c", "x", "z"] {
-        transcript.record("ann puts", kv.put(by(&ann, put(key))).await);
+        transcript.record("ann puts", kv.put(with_token(&ann, put(key))).await);
     }
-    transcript.record("root puts", kv.put(by(&root, put("z"))).await);
+    transcript.record("root puts", kv.put(with_token(&root, put("z"))).await);
     for (key, end) in [
         ("a", ""),
         ("a", "c"),
@@ -194,18 +196,18 @@ async fn scenario(channel: Channel) -> Vec<String> {
         ("x", "y"),
         ("z", ""),
     ] {
-        let read = kv.range(by(&ann, range(key, end))).await;
+        let read = kv.range(with_token(&ann, range(key, end))).await;
         transcript.record("ann reads", read);
     }
     for (key, end) in [("a", ""), ("a", "c"), ("c", "e"), ("x", "")] {
-        let deleted = kv.delete_range(by(&ann, delete(key, end))).await;
+        let deleted = kv.delete_range(with_token(&ann, delete(key, end))).await;
         transcript.record("ann deletes", deleted);
     }
     let previous = PutRequest {
         prev_kv: true,
         ..put("x")
     };
-    transcript.record("ann puts", kv.put(by(&ann, previous)).await);
+    transcript.record("ann puts", kv.put(with_token(&ann, previous)).await);
     for ops in [
         vec![Op::RequestPut(put("x")), Op::RequestRange(range("a", "c"))],
         vec![Op::RequestPut(put("x")), Op::RequestRange(range("z", ""))],
@@ -213,48 +215,71 @@ async fn scenario(channel: Channel) -> Vec<String> {
         vec![Op::RequestDeleteRange(delete("z", ""))],
         vec![Op::RequestRange(range("z", ""))],
     ] {
-        let answer = kv.txn(by(&ann, txn(ops))).await;
-        transcript.record("ann's transaction", answer);
+        let response = kv.txn(with_token(&ann, txn(ops))).await;
+        transcript.record("ann's transaction", response);
     }
 
     // Revoking a lease deletes its keys, so the user needs write permission on those keys.
-    let granted = lease.lease_grant(by(&ann, LeaseGrantRequest { ttl: 60, id: 5 }));
+    let granted = lease.lease_grant(with_token(&ann, LeaseGrantRequest { ttl: 60, id: 5 }));
     transcript.record("ann's lease", granted.await);
-    let bound = |key| PutRequest {
+    let leased_put = |key| PutRequest {
         lease: 5,
         ..put(key)
     };
-    transcript.record("root puts", kv.put(by(&root, bound("z"))).await);
-    transcript.record("ann puts", kv.put(by(&ann, bound("x"))).await);
+    transcript.record(
+        "root puts",
+        kv.put(with_token(&root, leased_put("z"))).await,
+    );
+    transcript.record("ann puts", kv.put(with_token(&ann, leased_put("x"))).await);
     let revoke = LeaseRevokeRequest { id: 5 };
-    transcript.record("ann revokes", lease.lease_revoke(by(&ann, revoke)).await);
-    transcript.record("root revokes", lease.lease_revoke(by(&root, revoke)).await);
+    transcript.record(
+        "ann revokes",
+        lease.lease_revoke(with_token(&ann, revoke)).await,
+    );
+    transcript.record(
+        "root revokes",
+        lease.lease_revoke(with_token(&root, revoke)).await,
+    );
 
     // Only root can manage users and roles, but every user can view their own account and roles.
-    transcript.record("add user", auth.user_add(by(&ann, user("eve", "e"))).await);
-    let status = auth.auth_status(by(&root, AuthStatusRequest {})).await;
+    transcript.record(
+        "add user",
+        auth.user_add(with_token(&ann, user("eve", "e"))).await,
+    );
+    let status = auth
+        .auth_status(with_token(&root, AuthStatusRequest {}))
+        .await;
     transcript.record("status", status);
     for name in ["ann", "root"] {
         let get = AuthUserGetRequest { name: name.into() };
-        transcript.record("get user", auth.user_get(by(&ann, get.clone())).await);
-        transcript.record("get user", auth.user_get(by(&root, get)).await);
+        transcript.record(
+            "get user",
+            auth.user_get(with_token(&ann, get.clone())).await,
+        );
+        transcript.record("get user", auth.user_get(with_token(&root, get)).await);
     }
     for role in ["reader", "root", "nothing"] {
         let get = AuthRoleGetRequest { role: role.into() };
-        transcript.record("get role", auth.role_get(by(&ann, get.clone())).await);
-        transcript.record("get role", auth.role_get(by(&root, get)).await);
+        transcript.record(
+            "get role",
+            auth.role_get(with_token(&ann, get.clone())).await,
+        );
+        transcript.record("get role", auth.role_get(with_token(&root, get)).await);
     }
     transcript.record(
         "users",
-        auth.user_list(by(&root, AuthUserListRequest {})).await,
+        auth.user_list(with_token(&root, AuthUserListRequest {}))
+            .await,
     );
     transcript.record(
         "roles",
-        auth.role_list(by(&root, AuthRoleListRequest {})).await,
+        auth.role_list(with_token(&root, AuthRoleListRequest {}))
+            .await,
     );
     transcript.record(
         "roles",
-        auth.role_list(by(&ann, AuthRoleListRequest {})).await,
+        auth.role_list(with_token(&ann, AuthRoleListRequest {}))
+            .await,
     );
 
     // The root user and role cannot be removed.
@@ -265,16 +290,18 @@ async fn scenario(channel: Channel) -> Vec<String> {
         role: role.into(),
     };
     for name in ["root", "nobody"] {
-        let deleted = auth.user_delete(by(&root, delete_user(name))).await;
+        let deleted = auth.user_delete(with_token(&root, delete_user(name))).await;
         transcript.record("delete user", deleted);
     }
     for role in ["root", "nothing", "spare"] {
-        let deleted = auth.role_delete(by(&root, delete_role(role))).await;
+        let deleted = auth.role_delete(with_token(&root, delete_role(role))).await;
         transcript.record("delete role", deleted);
     }
     for (name, role) in [("root", "root"), ("ann", "spare"), ("nobody", "reader")] {
-        let taken = auth.user_revoke_role(by(&root, take(name, role))).await;
-        transcript.record("revoke role", taken);
+        let revoked = auth
+            .user_revoke_role(with_token(&root, take(name, role)))
+            .await;
+        transcript.record("revoke role", revoked);
     }
 
     // Overlapping permissions are combined.
@@ -282,15 +309,15 @@ async fn scenario(channel: Channel) -> Vec<String> {
         permit("reader", Type::Write, "b", "d"),
         permit("reader", Type::Read, "d", "g"),
     ] {
-        let granted = auth.role_grant_permission(by(&root, request)).await;
+        let granted = auth.role_grant_permission(with_token(&root, request)).await;
         transcript.record("grant permission", granted);
     }
     for (key, end) in [("b", "e"), ("a", "e"), ("b", "f")] {
-        let deleted = kv.delete_range(by(&ann, delete(key, end))).await;
+        let deleted = kv.delete_range(with_token(&ann, delete(key, end))).await;
         transcript.record("ann deletes", deleted);
     }
     for (key, end) in [("a", "g"), ("b", "f"), ("a", "h"), ("f", "\0")] {
-        let read = kv.range(by(&ann, range(key, end))).await;
+        let read = kv.range(with_token(&ann, range(key, end))).await;
         transcript.record("ann reads", read);
     }
 
@@ -301,27 +328,39 @@ async fn scenario(channel: Channel) -> Vec<String> {
         range_end: Default::default(),
     };
     for key in ["x", "x"] {
-        let revoked = auth.role_revoke_permission(by(&root, forbid(key))).await;
+        let revoked = auth
+            .role_revoke_permission(with_token(&root, forbid(key)))
+            .await;
         transcript.record("revoke permission", revoked);
     }
-    transcript.record("ann reads", kv.range(by(&ann, range("x", ""))).await);
-    transcript.record("ann reads", kv.range(by(&ann, range("a", ""))).await);
+    transcript.record(
+        "ann reads",
+        kv.range(with_token(&ann, range("x", ""))).await,
+    );
+    transcript.record(
+        "ann reads",
+        kv.range(with_token(&ann, range("a", ""))).await,
+    );
     let changed = AuthUserChangePasswordRequest {
         name: "ann".into(),
         password: "other".into(),
         hashed_password: String::new(),
     };
-    let changed = auth.user_change_password(by(&root, changed)).await;
+    let changed = auth.user_change_password(with_token(&root, changed)).await;
     transcript.record("change password", changed);
-    transcript.record("old token", kv.range(by(&ann, range("a", ""))).await);
+    transcript.record(
+        "old token",
+        kv.range(with_token(&ann, range("a", ""))).await,
+    );
     transcript.record("old password", auth.authenticate(login("ann", "a")).await);
     transcript.record(
         "disable",
-        auth.auth_disable(by(&root, AuthDisableRequest {})).await,
+        auth.auth_disable(with_token(&root, AuthDisableRequest {}))
+            .await,
     );
     transcript.record("nobody reads", kv.range(range("a", "\0")).await);
     transcript.record("status", auth.auth_status(AuthStatusRequest {}).await);
-    transcript.answers
+    transcript.responses
 }
 
 #[test]
@@ -344,10 +383,10 @@ fn rejection(first: &WatchResponse) -> &str {
 #[test]
 fn new_watch_on_old_stream_uses_current_permissions() {
     const DENIED: &str = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
-    const NOBODY: &str = "rpc error: code = InvalidArgument desc = etcdserver: user name is empty";
+    const NO_USER: &str = "rpc error: code = InvalidArgument desc = etcdserver: user name is empty";
     const BAD_TOKEN: &str =
         "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
-    let server = Server::ours_with(&CHEAP_PASSWORDS);
+    let server = Server::single_with(&CHEAP_PASSWORDS);
     block_on(async {
         let channel = server.channel().await;
         let mut auth = AuthClient::new(channel.clone());
@@ -361,14 +400,14 @@ fn new_watch_on_old_stream_uses_current_permissions() {
         let (first, mut early) = open(None).await;
         assert_eq!(rejection(&first), "", "authentication is not enabled yet");
         let (root, ann) = prepare(&mut auth, &mut Transcript::default()).await;
-        assert_eq!(rejection(&early.watch(watch("x", "", 0)).await), NOBODY);
-        assert_eq!(rejection(&open(None).await.0), NOBODY);
+        assert_eq!(rejection(&early.watch(watch("x", "", 0)).await), NO_USER);
+        assert_eq!(rejection(&open(None).await.0), NO_USER);
         let wrong = open(Some(("token", "wrong.1"))).await.0;
         assert_eq!(rejection(&wrong), BAD_TOKEN);
         let (first, mut stream) = open(Some(("token", &ann))).await;
         assert_eq!(rejection(&first), "");
 
-        let changed = auth.role_add(by(&root, role("other"))).await;
+        let changed = auth.role_add(with_token(&root, role("other"))).await;
         changed.expect("root should be allowed");
         for (key, end, expected) in [("a", "c", ""), ("z", "", DENIED), ("x", "", "")] {
             let first = stream.watch(watch(key, end, 0)).await;
@@ -380,10 +419,10 @@ fn new_watch_on_old_stream_uses_current_permissions() {
             key: "x".into(),
             range_end: Default::default(),
         };
-        let changed = auth.role_revoke_permission(by(&root, forbid)).await;
+        let changed = auth.role_revoke_permission(with_token(&root, forbid)).await;
         changed.expect("root should be allowed");
         assert_eq!(rejection(&stream.watch(watch("x", "", 0)).await), DENIED);
-        kv.put(by(&root, put("x")))
+        kv.put(with_token(&root, put("x")))
             .await
             .expect("root should be allowed");
         for _ in 0..2 {
@@ -395,10 +434,12 @@ fn new_watch_on_old_stream_uses_current_permissions() {
             password: "other".into(),
             hashed_password: String::new(),
         };
-        let changed = auth.user_change_password(by(&root, changed)).await;
+        let changed = auth.user_change_password(with_token(&root, changed)).await;
         changed.expect("root should be allowed");
         assert_eq!(rejection(&stream.watch(watch("a", "", 0)).await), BAD_TOKEN);
-        let changed = auth.auth_disable(by(&root, AuthDisableRequest {})).await;
+        let changed = auth
+            .auth_disable(with_token(&root, AuthDisableRequest {}))
+            .await;
         changed.expect("root should be allowed");
         assert_eq!(rejection(&stream.watch(watch("z", "", 0)).await), "");
     });
@@ -409,7 +450,7 @@ fn new_watch_on_old_stream_uses_current_permissions() {
 #[test]
 fn stream_outlives_its_token() {
     let ttl = Duration::from_secs(1);
-    let server = Server::ours_with(&[&CHEAP_PASSWORDS[..], &["--auth-token-ttl=1"]].concat());
+    let server = Server::single_with(&[&CHEAP_PASSWORDS[..], &["--auth-token-ttl=1"]].concat());
     block_on(async {
         let channel = server.channel().await;
         let mut auth = AuthClient::new(channel.clone());
@@ -450,7 +491,7 @@ fn stream_outlives_its_token() {
 /// advisory from 2023 or later.
 #[test]
 fn requests_from_etcd_advisories_are_denied() {
-    let server = Server::ours_with(&CHEAP_PASSWORDS);
+    let server = Server::single_with(&CHEAP_PASSWORDS);
     block_on(async {
         let channel = server.channel().await;
         let mut auth = AuthClient::new(channel.clone());
@@ -459,49 +500,57 @@ fn requests_from_etcd_advisories_are_denied() {
         let (root, ann) = prepare(&mut auth, &mut Transcript::default()).await;
         let grant = LeaseGrantRequest { ttl: 60, id: 5 };
         lease
-            .lease_grant(by(&root, grant))
+            .lease_grant(with_token(&root, grant))
             .await
             .expect("grant should succeed");
         let secret = PutRequest {
             lease: 5,
             ..put("z")
         };
-        kv.put(by(&root, secret))
+        kv.put(with_token(&root, secret))
             .await
             .expect("root should be allowed");
-        let denied = |what: &str, answer: Result<(), Status>| {
-            let status = answer.expect_err(what);
+        let denied = |what: &str, response: Result<(), Status>| {
+            let status = response.expect_err(what);
             assert_eq!(status.code(), Code::PermissionDenied, "{what}: {status}");
         };
 
         // The names of a lease's keys.
         let keys = LeaseTimeToLiveRequest { id: 5, keys: true };
-        let answer = lease.lease_time_to_live(by(&ann, keys)).await;
-        denied("names of keys", answer.map(drop));
+        let response = lease.lease_time_to_live(with_token(&ann, keys)).await;
+        denied("names of keys", response.map(drop));
         // A nested transaction.
         let nested = txn(vec![Op::RequestTxn(txn(vec![Op::RequestRange(range(
             "z", "",
         ))]))]);
-        denied("nested", kv.txn(by(&ann, nested)).await.map(drop));
+        denied("nested", kv.txn(with_token(&ann, nested)).await.map(drop));
         let nested = txn(vec![Op::RequestTxn(txn(vec![Op::RequestPut(put("z"))]))]);
-        denied("nested", kv.txn(by(&ann, nested)).await.map(drop));
+        denied("nested", kv.txn(with_token(&ann, nested)).await.map(drop));
         // Test puts inside a transaction that return the previous value or attach a lease. From
         // here on, `ann` can write the key `c` but not read it.
         let only_write = permit("reader", Type::Write, "c", "e");
-        let changed = auth.role_grant_permission(by(&root, only_write)).await;
+        let changed = auth
+            .role_grant_permission(with_token(&root, only_write))
+            .await;
         changed.expect("root should be allowed");
         let previous = PutRequest {
             prev_kv: true,
             ..put("c")
         };
         let previous = txn(vec![Op::RequestPut(previous)]);
-        denied("previous", kv.txn(by(&ann, previous)).await.map(drop));
+        denied(
+            "previous",
+            kv.txn(with_token(&ann, previous)).await.map(drop),
+        );
         let joins = PutRequest {
             lease: 5,
             ..put("c")
         };
         let joins = txn(vec![Op::RequestPut(joins)]);
-        denied("joins a lease", kv.txn(by(&ann, joins)).await.map(drop));
+        denied(
+            "joins a lease",
+            kv.txn(with_token(&ann, joins)).await.map(drop),
+        );
         // A comparison reveals information about a key.
         let compares = TxnRequest {
             compare: vec![Compare {
@@ -512,39 +561,44 @@ fn requests_from_etcd_advisories_are_denied() {
             }],
             ..TxnRequest::default()
         };
-        denied("compares", kv.txn(by(&ann, compares)).await.map(drop));
+        denied(
+            "compares",
+            kv.txn(with_token(&ann, compares)).await.map(drop),
+        );
 
         // Requests without a token.
-        let nobody = |what: &str, answer: Result<(), Status>| {
-            let status = answer.expect_err(what);
+        let assert_no_user = |what: &str, response: Result<(), Status>| {
+            let status = response.expect_err(what);
             assert_eq!(status.message(), "etcdserver: user name is empty", "{what}");
         };
         let mut cluster = ClusterClient::new(channel.clone());
         let members = cluster.member_list(MemberListRequest::default()).await;
-        nobody("members", members.map(drop));
+        assert_no_user("members", members.map(drop));
         let mut maintenance = MaintenanceClient::new(channel);
         let alarms = maintenance.alarm(AlarmRequest::default()).await;
-        nobody("alarms", alarms.map(drop));
+        assert_no_user("alarms", alarms.map(drop));
         let granted = lease
             .lease_grant(LeaseGrantRequest { ttl: 60, id: 6 })
             .await;
-        nobody("grant", granted.map(drop));
+        assert_no_user("grant", granted.map(drop));
         let listed = lease.lease_leases(LeaseLeasesRequest {}).await;
-        nobody("leases", listed.map(drop));
+        assert_no_user("leases", listed.map(drop));
         let revoked = lease.lease_revoke(LeaseRevokeRequest { id: 5 }).await;
-        nobody("revoke", revoked.map(drop));
+        assert_no_user("revoke", revoked.map(drop));
         let compacted = kv.compact(CompactionRequest::default()).await;
-        nobody("compact", compacted.map(drop));
-        let chunks = kv.range_stream(by(&ann, range("z", ""))).await;
+        assert_no_user("compact", compacted.map(drop));
+        let chunks = kv.range_stream(with_token(&ann, range("z", ""))).await;
         denied("streamed range", chunks.map(drop));
-        let saved = maintenance.snapshot(by(&ann, SnapshotRequest {})).await;
+        let saved = maintenance
+            .snapshot(with_token(&ann, SnapshotRequest {}))
+            .await;
         denied("a backup", saved.map(drop));
     });
 }
 
 #[test]
 fn user_without_password_cannot_authenticate() {
-    let server = Server::ours_with(&CHEAP_PASSWORDS);
+    let server = Server::single_with(&CHEAP_PASSWORDS);
     block_on(async {
         let mut auth = AuthClient::new(server.channel().await);
         prepare(&mut auth, &mut Transcript::default()).await;
@@ -557,7 +611,7 @@ fn user_without_password_cannot_authenticate() {
             options: Some(UserAddOptions { no_password: true }),
             ..user("eve", "")
         };
-        auth.user_add(by(&root, eve))
+        auth.user_add(with_token(&root, eve))
             .await
             .expect("root should be allowed");
         let rejected = auth.authenticate(login("eve", "")).await;
@@ -576,7 +630,7 @@ fn unusual_passwords_and_permissions_match_etcd() {
             options: Some(UserAddOptions { no_password: true }),
             ..user("eve", "")
         };
-        transcript.record("add", auth.user_add(by(&root, eve)).await);
+        transcript.record("add", auth.user_add(with_token(&root, eve)).await);
         let hash = BASE64_STANDARD
             .encode(bcrypt::hash("strong", 4).expect("length should be within the limit"));
         let too_long = "x".repeat(73);
@@ -592,12 +646,15 @@ fn unusual_passwords_and_permissions_match_etcd() {
                 password: password.into(),
                 hashed_password: hashed_password.into(),
             };
-            transcript.record("change", auth.user_change_password(by(&root, change)).await);
+            transcript.record(
+                "change",
+                auth.user_change_password(with_token(&root, change)).await,
+            );
             for guess in ["", "strong"] {
-                let is_in = auth.authenticate(login(name, guess)).await.is_ok();
+                let is_authenticated = auth.authenticate(login(name, guess)).await.is_ok();
                 transcript
-                    .answers
-                    .push(format!("{name} with {guess:?}: {is_in}"));
+                    .responses
+                    .push(format!("{name} with {guess:?}: {is_authenticated}"));
             }
         }
 
@@ -609,7 +666,7 @@ fn unusual_passwords_and_permissions_match_etcd() {
             .perm_type = 3;
         transcript.record(
             "grant",
-            auth.role_grant_permission(by(&root, unknown)).await,
+            auth.role_grant_permission(with_token(&root, unknown)).await,
         );
         let ann = auth.authenticate(login("ann", "a")).await;
         let ann = ann
@@ -617,35 +674,41 @@ fn unusual_passwords_and_permissions_match_etcd() {
             .into_inner()
             .token;
         let mut kv = KvClient::new(channel);
-        transcript.record("unknown type", kv.range(by(&ann, range("m", ""))).await);
-        transcript.record("no keys", kv.delete_range(by(&ann, delete("z", "y"))).await);
-        transcript.answers
+        transcript.record(
+            "unknown type",
+            kv.range(with_token(&ann, range("m", ""))).await,
+        );
+        transcript.record(
+            "no keys",
+            kv.delete_range(with_token(&ann, delete("z", "y"))).await,
+        );
+        transcript.responses
     });
 }
 
 #[test]
 fn keep_alive_stream_fails_after_password_change() {
-    let server = Server::ours_with(&CHEAP_PASSWORDS);
+    let server = Server::single_with(&CHEAP_PASSWORDS);
     block_on(async {
         let channel = server.channel().await;
         let mut auth = AuthClient::new(channel.clone());
         let (root, ann) = prepare(&mut auth, &mut Transcript::default()).await;
         let mut lease = LeaseClient::new(channel);
-        let granted = lease.lease_grant(by(&ann, LeaseGrantRequest { ttl: 60, id: 5 }));
+        let granted = lease.lease_grant(with_token(&ann, LeaseGrantRequest { ttl: 60, id: 5 }));
         granted.await.expect("any user should be allowed");
         let (requests, stream) = mpsc::channel(1);
-        let stream = by(&ann, ReceiverStream::new(stream));
-        let answers = lease.lease_keep_alive(stream).await;
-        let mut answers = answers.expect("any user should be allowed").into_inner();
-        let mut keep = async || {
+        let stream = with_token(&ann, ReceiverStream::new(stream));
+        let responses = lease.lease_keep_alive(stream).await;
+        let mut responses = responses.expect("any user should be allowed").into_inner();
+        let mut renew = async || {
             let sent = requests.send(LeaseKeepAliveRequest { id: 5 }).await;
             sent.expect("stream should continue");
-            answers.message().await
+            responses.message().await
         };
-        keep().await.expect("renewal should succeed");
-        let other = auth.user_add(by(&root, user("eve", "e"))).await;
+        renew().await.expect("renewal should succeed");
+        let other = auth.user_add(with_token(&root, user("eve", "e"))).await;
         other.expect("root should be allowed");
-        keep()
+        renew()
             .await
             .expect("other users' changes should not affect the stream");
         let changed = AuthUserChangePasswordRequest {
@@ -653,9 +716,9 @@ fn keep_alive_stream_fails_after_password_change() {
             password: "b".into(),
             ..AuthUserChangePasswordRequest::default()
         };
-        let changed = auth.user_change_password(by(&root, changed)).await;
+        let changed = auth.user_change_password(with_token(&root, changed)).await;
         changed.expect("root should be allowed");
-        let rejected = keep()
+        let rejected = renew()
             .await
             .expect_err("renewal should fail after the password change");
         assert!(rejected.message().contains("revision of auth store is old"));

@@ -10,18 +10,18 @@ use std::process::{Command, Stdio};
 use littleraft_test_support::until;
 use tempfile::TempDir;
 
-use crate::common::timeouts::{BOUND, ended};
+use crate::common::timeouts::{TEST_TIMEOUT, wait_with_timeout};
 use crate::common::{PROGRAM, Server, free_url, temp_dir};
-use crate::ctl::{after, ctl, members, revision, soon, text};
+use crate::ctl::{after, ctl, members, retry, revision, text};
 use crate::terminal::terminal;
 
 const BUMP: i64 = 1_000_000_000;
 
 pub fn logged(args: &[&str]) -> (Option<i32>, String, String) {
-    let ended = ctl(args);
-    let out = text(&ended.stdout);
-    let error = text(&ended.stderr);
-    (ended.status.code(), out, error)
+    let output = ctl(args);
+    let out = text(&output.stdout);
+    let error = text(&output.stderr);
+    (output.status.code(), out, error)
 }
 
 /// Returns the flags that define a server's identity and its data directory.
@@ -53,16 +53,16 @@ fn cluster(restored: &str) -> String {
 }
 
 /// Returns what a command writes to standard error when that is a terminal.
-fn shown_in_terminal(args: &[&str]) -> String {
+fn terminal_output(args: &[&str]) -> String {
     let (mut user, program) = terminal();
     let mut command = Command::new(PROGRAM);
     // Progress bars are hidden unless `TERM` is set.
     command.args(args).env("TERM", "xterm");
     let command = command.stdout(Stdio::null()).stderr(program);
-    ended(command.spawn().expect("process should start"), BOUND);
-    let mut shown = [0; 1024];
-    let length = user.read(&mut shown).expect("terminal should have output");
-    text(&shown[..length])
+    wait_with_timeout(command.spawn().expect("process should start"), TEST_TIMEOUT);
+    let mut output = [0; 1024];
+    let length = user.read(&mut output).expect("terminal should have output");
+    text(&output[..length])
 }
 
 pub fn remove_data(server: &Server) {
@@ -76,22 +76,22 @@ fn gets(endpoint: &str, key: &str, revision: i64) -> (Option<i32>, String, Strin
 
 #[test]
 fn restored_cluster_starts_from_backup_and_rejects_old_members() {
-    let mut three = Server::three_with_elections(&[]);
-    let urls: Vec<String> = three
+    let mut servers = Server::three_with_elections(&[]);
+    let urls: Vec<String> = servers
         .iter()
         .map(|server| server.client_url.clone())
         .collect();
     let all = urls.join(",");
     for n in 0..30 {
-        soon(&all, &["put", &format!("key{n}"), &format!("value{n}")]);
+        retry(&all, &["put", &format!("key{n}"), &format!("value{n}")]);
     }
-    soon(&urls[0], &["get", "key29"]);
+    retry(&urls[0], &["get", "key29"]);
     let saved_at = revision(&urls[0]);
-    let folder = temp_dir();
-    let file = folder.path().join("copy").display().to_string();
-    let saved = soon(&urls[0], &["snapshot", "save", &file]);
+    let dir = temp_dir();
+    let file = dir.path().join("copy").display().to_string();
+    let saved = retry(&urls[0], &["snapshot", "save", &file]);
     assert_eq!(saved, format!("Snapshot saved at {file}\n"));
-    assert!(shown_in_terminal(&["snapshot", "status", &file]).contains("checking"));
+    assert!(terminal_output(&["snapshot", "status", &file]).contains("checking"));
     let (_, status, _) = logged(&["snapshot", "status", &file, "--write-out=json"]);
     assert_eq!(
         after(&status, "\"revision\":").split(',').next(),
@@ -104,29 +104,31 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
 
     // These writes are acknowledged, but they are not in the snapshot.
     for n in 0..10 {
-        soon(&all, &["put", "key0", &format!("later{n}")]);
+        retry(&all, &["put", "key0", &format!("later{n}")]);
     }
-    let seen = revision(&urls[0]);
+    let last_revision = revision(&urls[0]);
     // A put may have been retried.
-    assert!(seen >= saved_at + 10);
+    assert!(last_revision >= saved_at + 10);
 
     // Restore only the first server. The two old servers still form a quorum.
-    let dir = three[0].flag("--data-dir");
-    let (code, _, error) = restore(&file, &three[0]);
+    let dir = servers[0].flag("--data-dir");
+    let (code, _, error) = restore(&file, &servers[0]);
     assert_eq!(code, Some(1));
     let exists = format!("{dir} already exists and is not empty; specify a new data directory\n");
     assert_eq!(error, format!("little-raft: {exists}"));
-    three[0].kill();
-    remove_data(&three[0]);
-    let (code, restored, error) = restore(&file, &three[0]);
+    servers[0].kill();
+    remove_data(&servers[0]);
+    let (code, restored, error) = restore(&file, &servers[0]);
     assert_eq!((code, error), (Some(0), String::new()));
     let new = cluster(&restored);
-    three[0].restart();
+    servers[0].restart();
     until("the restored server to be rejected", || {
-        three[0].logged().contains("it belongs to another cluster")
+        servers[0]
+            .logged()
+            .contains("it belongs to another cluster")
     });
     let others = urls[1..].join(",");
-    soon(&others, &["put", "key0", "of the old"]);
+    retry(&others, &["put", "key0", "of the old"]);
     let (code, _, _) = logged(&[
         "--endpoints",
         &urls[0],
@@ -137,13 +139,14 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     assert_eq!(code, Some(1), "the restored server should have no quorum");
 
     // The other servers are restored from the same file.
-    let kept = temp_dir();
-    for server in &mut three[1..] {
+    let saved = temp_dir();
+    for server in &mut servers[1..] {
         server.kill();
     }
-    fs::rename(three[2].flag("--data-dir"), kept.path().join("data")).expect("rename should succeed");
-    remove_data(&three[1]);
-    for server in &mut three[1..] {
+    fs::rename(servers[2].flag("--data-dir"), saved.path().join("data"))
+        .expect("rename should succeed");
+    remove_data(&servers[1]);
+    for server in &mut servers[1..] {
         let (code, again, error) = restore(&file, server);
         assert_eq!((code, error), (Some(0), String::new()));
         assert_eq!(cluster(&again), new);
@@ -152,13 +155,13 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     for n in 0..30 {
         let key = format!("key{n}");
         let value = format!("value{n}");
-        assert_eq!(soon(&all, &["get", &key]), format!("{key}\n{value}\n"));
+        assert_eq!(retry(&all, &["get", &key]), format!("{key}\n{value}\n"));
     }
     // The new cluster never reuses a revision of the old cluster, so a client that has cached an
     // old revision cannot read different data at that revision.
     assert_eq!(revision(&urls[1]), saved_at + BUMP);
-    assert!(revision(&urls[1]) > seen);
-    for old in [2, saved_at, seen, seen + 1] {
+    assert!(revision(&urls[1]) > last_revision);
+    for old in [2, saved_at, last_revision, last_revision + 1] {
         let (code, _, error) = gets(&urls[2], "key0", old);
         assert_eq!(code, Some(1));
         assert!(
@@ -166,38 +169,38 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
             "{error}"
         );
     }
-    soon(&all, &["put", "key0", "of the new"]);
+    retry(&all, &["put", "key0", "of the new"]);
     let newest = revision(&urls[0]);
     assert!(newest > saved_at + BUMP);
 
     // A new member receives the restored state, including the revisions, even though that state is
     // not in the log.
     let url = free_url();
-    soon(&all, &["member", "add", "four", "--peer-urls", &url]);
-    let four = Server::joining("four", &url, &three[0].flag("--initial-cluster"), &[]);
+    retry(&all, &["member", "add", "four", "--peer-urls", &url]);
+    let four = Server::joining("four", &url, &servers[0].flag("--initial-cluster"), &[]);
     until("the new member to become a voter", || {
         let rows = members(&urls[0]);
         let row = rows.iter().find(|row| row.contains(&url));
         row.is_some_and(|row| row.contains(", started, ") && row.ends_with(", false"))
     });
     assert_eq!(
-        soon(&four.client_url, &["get", "key29"]),
+        retry(&four.client_url, &["get", "key29"]),
         "key29\nvalue29\n"
     );
     assert_eq!(revision(&four.client_url), newest);
 
     // Restart an old server with its original data. The new servers reject its connections and keep
     // serving requests.
-    three[2].kill();
-    remove_data(&three[2]);
-    fs::rename(kept.path().join("data"), three[2].flag("--data-dir"))
+    servers[2].kill();
+    remove_data(&servers[2]);
+    fs::rename(saved.path().join("data"), servers[2].flag("--data-dir"))
         .expect("directory should be moved back");
-    let before = three[2].logged().len();
-    three[2].restart();
+    let before = servers[2].logged().len();
+    servers[2].restart();
     until("the old server to be rejected", || {
-        three[2].logged()[before..]
+        servers[2].logged()[before..]
             .contains(&format!("it belongs to cluster {new}, this replica to"))
-            || three[1]
+            || servers[1]
                 .logged()
                 .contains(&format!(", this replica to {new}"))
     });
@@ -209,31 +212,31 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
         "key0",
     ]);
     assert_eq!(code, Some(1));
-    soon(&urls[0], &["put", "without", "it"]);
-    assert_eq!(soon(&urls[1], &["get", "without"]), "without\nit\n");
+    retry(&urls[0], &["put", "without", "it"]);
+    assert_eq!(retry(&urls[1], &["get", "without"]), "without\nit\n");
 }
 
 /// Writes one key, takes a backup and kills the server. Returns the server and the backup's
 /// directory and path.
 fn saved() -> (Server, TempDir, String) {
-    let mut one = Server::ours_with(&["--name", "default"]);
-    soon(&one.client_url, &["put", "key", "value"]);
-    let folder = temp_dir();
-    let file = folder.path().join("copy").display().to_string();
-    soon(&one.client_url, &["snapshot", "save", &file]);
+    let mut one = Server::single_with(&["--name", "default"]);
+    retry(&one.client_url, &["put", "key", "value"]);
+    let dir = temp_dir();
+    let file = dir.path().join("copy").display().to_string();
+    retry(&one.client_url, &["snapshot", "save", &file]);
     one.kill();
-    (one, folder, file)
+    (one, dir, file)
 }
 
 /// The server must reject a data directory left by an interrupted restore, and retrying the restore
 /// must succeed.
 #[test]
 fn interrupted_restore_can_be_retried() {
-    let (mut one, _folder, file) = saved();
+    let (mut one, _dir, file) = saved();
     let dir = one.flag("--data-dir");
     remove_data(&one);
-    let half = format!("{dir}/restoring/partial");
-    fs::create_dir_all(&half).expect("directory should be created");
+    let partial = format!("{dir}/restoring/partial");
+    fs::create_dir_all(&partial).expect("directory should be created");
     let (_, _, error) = logged(&[
         "serve",
         "--data-dir",
@@ -246,9 +249,9 @@ fn interrupted_restore_can_be_retried() {
     assert!(error.contains("is incomplete"), "{error}");
     let (code, _, error) = restore(&file, &one);
     assert_eq!((code, error), (Some(0), String::new()));
-    assert!(!Path::new(&half).exists());
+    assert!(!Path::new(&partial).exists());
     one.restart();
-    assert_eq!(soon(&one.client_url, &["get", "key"]), "key\nvalue\n");
+    assert_eq!(retry(&one.client_url, &["get", "key"]), "key\nvalue\n");
     assert!(revision(&one.client_url) > BUMP);
 }
 
@@ -256,7 +259,7 @@ fn interrupted_restore_can_be_retried() {
 /// replaced.
 #[test]
 fn restore_into_existing_empty_directory() {
-    let (mut one, _folder, file) = saved();
+    let (mut one, _dir, file) = saved();
     remove_data(&one);
     let dir = one.flag("--data-dir");
     // The second directory is left over from an interrupted restore.
@@ -275,21 +278,21 @@ fn restore_into_existing_empty_directory() {
         "a second restore should not overwrite the data"
     );
     one.restart();
-    assert_eq!(soon(&one.client_url, &["get", "key"]), "key\nvalue\n");
+    assert_eq!(retry(&one.client_url, &["get", "key"]), "key\nvalue\n");
 }
 
 #[test]
 fn truncated_or_corrupt_backup_is_rejected() {
-    let one = Server::ours_with(&["--name", "default"]);
+    let one = Server::single_with(&["--name", "default"]);
     for n in 0..20 {
-        soon(&one.client_url, &["put", &format!("key{n}"), "value"]);
+        retry(&one.client_url, &["put", &format!("key{n}"), "value"]);
     }
-    let folder = temp_dir();
-    let file = folder.path().join("copy").display().to_string();
-    soon(&one.client_url, &["snapshot", "save", &file]);
-    let sound = fs::read(&file).expect("path should exist");
-    assert_eq!(sound.len() % 512, 32);
-    let data_dir = folder.path().join("new").display().to_string();
+    let dir = temp_dir();
+    let file = dir.path().join("copy").display().to_string();
+    retry(&one.client_url, &["snapshot", "save", &file]);
+    let intact = fs::read(&file).expect("path should exist");
+    assert_eq!(intact.len() % 512, 32);
+    let data_dir = dir.path().join("new").display().to_string();
     let rejected = |bytes: &[u8], what: &str| {
         fs::write(&file, bytes).expect("write should succeed");
         let restore = ["snapshot", "restore", &file, "--data-dir", &data_dir];
@@ -301,15 +304,15 @@ fn truncated_or_corrupt_backup_is_rejected() {
         assert!(!Path::new(&data_dir).exists());
     };
     rejected(b"", "not a backup, or is truncated");
-    rejected(&sound[..sound.len() - 1], "not a backup, or is truncated");
-    rejected(&sound[..544], "SHA-256 checksum mismatch");
-    for at in (0..sound.len()).step_by(97) {
-        let mut other = sound.clone();
+    rejected(&intact[..intact.len() - 1], "not a backup, or is truncated");
+    rejected(&intact[..544], "SHA-256 checksum mismatch");
+    for at in (0..intact.len()).step_by(97) {
+        let mut other = intact.clone();
         other[at] ^= 4;
         rejected(&other, "SHA-256 checksum mismatch");
     }
-    let nowhere = folder.path().join("nowhere").display().to_string();
-    let (code, _, error) = logged(&["snapshot", "status", &nowhere]);
+    let missing = dir.path().join("nowhere").display().to_string();
+    let (code, _, error) = logged(&["snapshot", "status", &missing]);
     assert_eq!(code, Some(1), "{error}");
     let (code, _, _) = logged(&[
         "snapshot",
@@ -322,7 +325,7 @@ fn truncated_or_corrupt_backup_is_rejected() {
     ]);
     assert_eq!(code, Some(2));
     // If the server can't be reached, no file is created.
-    let (code, _, _) = logged(&["--endpoints", "127.0.0.1:1", "snapshot", "save", &nowhere]);
+    let (code, _, _) = logged(&["--endpoints", "127.0.0.1:1", "snapshot", "save", &missing]);
     assert_eq!(code, Some(1));
-    assert!(!Path::new(&nowhere).exists() && !Path::new(&format!("{nowhere}.part")).exists());
+    assert!(!Path::new(&missing).exists() && !Path::new(&format!("{missing}.part")).exists());
 }

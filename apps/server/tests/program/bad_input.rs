@@ -14,40 +14,40 @@ use littleraft_test_support::skipped;
 use littleraft_wal::{OfflineWal, Options, RealDisk};
 
 use crate::common::seeded::{FailedStart, SeededServer, WRITES, value};
-use crate::common::timeouts::{block_on, ended};
+use crate::common::timeouts::{block_on, wait_with_timeout};
 use crate::common::tmpfs::Disk;
 use crate::common::{PROGRAM, Server, TIMEOUT, free_url, when_available};
 
 #[test]
 fn port_in_use_is_reported() {
-    let mut kept = SeededServer::killed();
+    let mut server = SeededServer::killed();
     for (flag, name) in [
         ("--listen-client-urls", "clients"),
         ("--listen-peer-urls", "peers"),
     ] {
-        let address = kept.flag(flag).replace("http://", "");
-        let held = TcpListener::bind(&address).expect("port should be free");
-        let ended = kept.refused_with(&[]);
-        ended.with(
+        let address = server.flag(flag).replace("http://", "");
+        let listener = TcpListener::bind(&address).expect("port should be free");
+        let failure = server.failed_start(&[]);
+        failure.assert_error(
             1,
             &["cannot listen on ", &address, " in use", "choose another"],
         );
-        drop((held, name));
+        drop((listener, name));
     }
-    kept.is_intact();
+    server.assert_recovers();
 }
 
 #[test]
 fn directory_in_use_is_rejected() {
-    let kept = SeededServer::running();
+    let server = SeededServer::running();
     let client = free_url();
     let peer = free_url();
-    let ended = kept.refused_with(&[
+    let failure = server.failed_start(&[
         ("--listen-client-urls", &client),
         ("--listen-peer-urls", &peer),
     ]);
-    ended.with(1, &["in use by another", "process", "stop that process"]);
-    kept.answers();
+    failure.assert_error(1, &["in use by another", "process", "stop that process"]);
+    server.assert_has_writes();
 }
 
 #[cfg(target_os = "linux")]
@@ -56,64 +56,64 @@ fn read_only_directory_is_reported() {
     let Some(disk) = Disk::mount("size=128m") else {
         return;
     };
-    let mut kept = SeededServer::killed();
+    let mut server = SeededServer::killed();
     let moved = disk.path.join("data");
-    copy(&kept.data(), &moved);
+    copy(&server.data(), &moved);
     disk.remount("ro");
-    let ended = kept.refused_with(&[("--data-dir", &moved.display().to_string())]);
+    let failure = server.failed_start(&[("--data-dir", &moved.display().to_string())]);
     let advice = "check its owner and permissions";
-    ended.with(1, &[&moved.display().to_string(), "ead-only", advice]);
-    kept.is_intact();
+    failure.assert_error(1, &[&moved.display().to_string(), "ead-only", advice]);
+    server.assert_recovers();
 }
 
 /// As in etcd, the `--initial-*` flags are ignored after the first start, because service units
 /// often keep passing these flags or change them later.
 #[test]
 fn data_directory_overrides_initial_flags() {
-    let mut kept = SeededServer::killed();
-    let own = kept.flag("--initial-cluster");
-    let elsewhere = "http://127.0.0.1:9";
+    let mut server = SeededServer::killed();
+    let own = server.flag("--initial-cluster");
+    let other_url = "http://127.0.0.1:9";
     let cases = [
         ("--initial-cluster-state", "existing".to_owned()),
         (
             "--initial-cluster",
             format!("{own},more=http://127.0.0.1:1"),
         ),
-        ("--initial-cluster", format!("other={elsewhere}")),
+        ("--initial-cluster", format!("other={other_url}")),
         ("--initial-cluster", "nonsense".to_owned()),
-        ("--initial-advertise-peer-urls", elsewhere.to_owned()),
+        ("--initial-advertise-peer-urls", other_url.to_owned()),
         ("--initial-witnesses", "nobody".to_owned()),
         // Another token is only accepted at the recorded address.
         (
             "--initial-advertise-peer-urls",
-            kept.flag("--initial-advertise-peer-urls"),
+            server.flag("--initial-advertise-peer-urls"),
         ),
         ("--initial-cluster-token", "other".to_owned()),
     ];
     for (flag, value) in cases {
-        kept.0.set_flag(flag, &value);
-        kept.is_intact();
-        kept.0.kill();
+        server.0.set_flag(flag, &value);
+        server.assert_recovers();
+        server.0.kill();
     }
-    let logged = kept.0.logged();
-    let data = kept.data();
-    let decides = format!("{} already contains the data of member ", data.display());
-    assert_eq!(logged.matches(&decides).count(), 8, "{logged}");
+    let logged = server.0.logged();
+    let data = server.data();
+    let message = format!("{} already contains the data of member ", data.display());
+    assert_eq!(logged.matches(&message).count(), 8, "{logged}");
     assert!(logged.contains("this replica runs alone"), "{logged}");
 }
 
 #[test]
 fn newer_format_is_rejected_and_left_intact() {
-    let mut kept = SeededServer::killed();
-    let path = kept.data().join("identity");
+    let mut server = SeededServer::killed();
+    let path = server.data().join("identity");
     let old = fs::read(&path).expect("path should exist");
     let mut newer = old.clone();
     newer[8..12].copy_from_slice(&99_u32.to_le_bytes());
     // Another version has another checksum.
     newer[12] ^= 1;
     fs::write(&path, newer).expect("file should be writable");
-    let ended = kept.refused_with(&[]);
-    ended.with(
+    let failure = server.failed_start(&[]);
+    failure.assert_error(
         1,
         &[
             &path.display().to_string(),
@@ -122,12 +122,12 @@ fn newer_format_is_rejected_and_left_intact() {
         ],
     );
     fs::write(&path, old).expect("file should be writable");
-    kept.is_intact();
+    server.assert_recovers();
 }
 
 #[test]
 fn malformed_urls_and_clusters_are_usage_errors() {
-    let mut kept = SeededServer::killed();
+    let mut server = SeededServer::killed();
     for flag in [
         "--listen-client-urls",
         "--listen-peer-urls",
@@ -140,39 +140,40 @@ fn malformed_urls_and_clusters_are_usage_errors() {
             "http://a:b",
             "tcp://a:1",
         ] {
-            kept.refused_with(&[(flag, url)])
-                .with(2, &[flag, url, "is not a valid URL"]);
+            server
+                .failed_start(&[(flag, url)])
+                .assert_error(2, &[flag, url, "is not a valid URL"]);
         }
     }
-    let new = kept.data().with_extension("new").display().to_string();
+    let new = server.data().with_extension("new").display().to_string();
     let without = [
         ("--initial-cluster", "other=http://127.0.0.1:1"),
         ("--data-dir", &new),
     ];
-    kept.refused_with(&without).with(
+    server.failed_start(&without).assert_error(
         2,
         &[
             "--initial-cluster has no entry for --name \"default\"",
             "other",
         ],
     );
-    kept.is_intact();
+    server.assert_recovers();
 }
 
 #[test]
 fn flipped_byte_in_log_is_reported_as_corruption() {
-    let mut kept = SeededServer::killed();
+    let mut server = SeededServer::killed();
     // If the store had been flushed before the kill, the server would not need the entry.
-    fs::remove_file(kept.data().join("state/store.redb")).expect("store should exist");
-    let path = kept.segment();
+    fs::remove_file(server.data().join("state/store.redb")).expect("store should exist");
+    let path = server.segment();
     let old = fs::read(&path).expect("path should exist");
-    let at = place(&old, value(WRITES / 2).as_bytes());
+    let at = position(&old, value(WRITES / 2).as_bytes());
     let mut flipped = old.clone();
     flipped[at] ^= 1;
     fs::write(&path, &flipped).expect("file should be writable");
-    let ended = kept.refused_with(&[]);
+    let failure = server.failed_start(&[]);
     let file = path.display().to_string();
-    ended.with(
+    failure.assert_error(
         3,
         &[
             &file,
@@ -180,11 +181,11 @@ fn flipped_byte_in_log_is_reported_as_corruption() {
             "remove it from the cluster, move its data aside and add it as a new member",
         ],
     );
-    let logged = offset(&ended.logged);
+    let logged = offset(&failure.logged);
     assert!(
         logged <= at && at - logged < 1_000,
         "{at}: {}",
-        ended.logged
+        failure.logged
     );
     assert_eq!(
         fs::read(&path).expect("path should exist"),
@@ -192,14 +193,14 @@ fn flipped_byte_in_log_is_reported_as_corruption() {
         "the file should be unchanged"
     );
     fs::write(&path, old).expect("file should be writable");
-    kept.is_intact();
+    server.assert_recovers();
 }
 
 #[test]
 fn torn_tail_is_truncated() {
-    let mut kept = SeededServer::killed();
-    let path = kept.segment();
-    let log = OfflineWal::read(Arc::new(RealDisk), &kept.data(), Options::default());
+    let mut server = SeededServer::killed();
+    let path = server.segment();
+    let log = OfflineWal::read(Arc::new(RealDisk), &server.data(), Options::default());
     let log = log
         .expect("log should be intact")
         .expect("log should exist");
@@ -218,45 +219,45 @@ fn torn_tail_is_truncated() {
     let end = end.expect("segment should have a batch");
     torn[end + 24..].fill(0);
     fs::write(&path, torn).expect("file should be writable");
-    kept.is_intact();
+    server.assert_recovers();
     let path = path.display();
-    let logged = kept.0.logged();
+    let logged = server.0.logged();
     let cut = format!("truncated a torn write at byte {end} of {path}; it was never acknowledged");
     assert!(logged.contains(&cut), "no {cut:?} in: {logged}");
 }
 
 #[test]
 fn missing_segment_is_reported_as_corruption() {
-    let mut kept = SeededServer::killed();
-    let path = kept.segment();
-    let aside = kept.data().join("aside");
+    let mut server = SeededServer::killed();
+    let path = server.segment();
+    let aside = server.data().join("aside");
     fs::rename(&path, &aside).expect("rename should succeed");
-    let ended = kept.refused_with(&[]);
-    ended.with(3, &[&path.display().to_string(), "is corrupt", "missing"]);
+    let failure = server.failed_start(&[]);
+    failure.assert_error(3, &[&path.display().to_string(), "is corrupt", "missing"]);
     fs::rename(&aside, &path).expect("rename should succeed");
-    kept.is_intact();
+    server.assert_recovers();
 }
 
 #[test]
 fn oversized_requests_are_rejected() {
-    let kept = SeededServer::running();
+    let server = SeededServer::running();
     block_on(async {
         for (bytes, text) in [
             (1_572_864, "etcdserver: request is too large"),
             (8 << 20, "received message larger than max"),
         ] {
-            let put = kept.0.kv().await.put(large(bytes)).await;
+            let put = server.0.kv().await.put(large(bytes)).await;
             let status = put.expect_err("oversized put should fail");
             assert!(status.message().contains(text), "{status}");
         }
-        let large = kept
+        let large = server
             .client()
             .get("large", TIMEOUT)
             .await
             .expect("server should respond");
         assert_eq!(large, None);
     });
-    kept.answers();
+    server.assert_has_writes();
 }
 
 fn large(bytes: usize) -> PutRequest {
@@ -270,9 +271,9 @@ fn large(bytes: usize) -> PutRequest {
 /// A request of the maximum configurable size must still fit in a message between replicas.
 #[test]
 fn maximum_request_size_can_be_replicated() {
-    let three = Server::three_with(&["--max-request-bytes=16777216"]);
+    let servers = Server::three_with(&["--max-request-bytes=16777216"]);
     block_on(async {
-        let mut kv = three[0].kv().await;
+        let mut kv = servers[0].kv().await;
         // On a busy host, the write may be committed only after the request has timed out.
         if let Err(status) = kv.put(large((16 << 20) - 100)).await {
             assert_eq!(status.message(), "etcdserver: request timed out");
@@ -281,7 +282,7 @@ fn maximum_request_size_can_be_replicated() {
             key: "large".into(),
             ..RangeRequest::default()
         };
-        let read = || async { three[1].kv().await.range(request.clone()).await };
+        let read = || async { servers[1].kv().await.range(request.clone()).await };
         let found = loop {
             let response = when_available(read).await.expect("read should succeed");
             if let Some(found) = response.into_inner().kvs.pop() {
@@ -295,39 +296,39 @@ fn maximum_request_size_can_be_replicated() {
 #[cfg(target_os = "linux")]
 #[test]
 fn log_sync_failure_stops_the_replica() {
-    a_log_that_fails_ends_the_replica("fdatasync");
+    assert_log_failure_stops_the_replica("fdatasync");
 }
 
 #[cfg(target_os = "linux")]
 #[test]
 fn log_write_failure_stops_the_replica() {
-    a_log_that_fails_ends_the_replica("pwrite64");
+    assert_log_failure_stops_the_replica("pwrite64");
 }
 
 /// Simulates a failing disk by making the system call `call` return an I/O error for the log.
 #[cfg(target_os = "linux")]
-fn a_log_that_fails_ends_the_replica(call: &str) {
+fn assert_log_failure_stops_the_replica(call: &str) {
     if Command::new("strace").arg("-V").output().is_err() {
         return skipped("strace is not installed");
     }
-    let mut kept = SeededServer::killed();
+    let mut server = SeededServer::killed();
     // `strace` selects the log segment by its path. The segment file is not created until the
     // server restarts.
     let strace = Command::new("strace")
         .args(["-f", "-qq", "-o", "/dev/null"])
         .args(["-e", &format!("trace={call}")])
         .args(["-e", &format!("inject={call}:error=EIO:when=12+"), "-P"])
-        .arg(kept.segment())
+        .arg(server.segment())
         .arg(PROGRAM)
-        .args(kept.0.args())
+        .args(server.0.args())
         .arg("--exit-with-stdin")
         .stdin(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .expect("strace should start");
     let acknowledged = block_on(async {
-        kept.0.channel().await;
-        let client = kept.client();
+        server.0.channel().await;
+        let client = server.client();
         let mut acknowledged = 0;
         while let Outcome::Acknowledged { .. } = client
             .put(&format!("more/{acknowledged:03}"), "x", TIMEOUT)
@@ -341,12 +342,12 @@ fn a_log_that_fails_ends_the_replica(call: &str) {
         }
         acknowledged
     });
-    let output = ended(strace, TIMEOUT);
+    let output = wait_with_timeout(strace, TIMEOUT);
     let logged = String::from_utf8_lossy(&output.stderr).into_owned();
     let code = output.status.code();
-    FailedStart { code, logged }.with(1, &["the replica stopped", "Input/output error"]);
-    kept.is_intact();
-    let more = block_on(async { kept.client().get_all("more/", None).await });
+    FailedStart { code, logged }.assert_error(1, &["the replica stopped", "Input/output error"]);
+    server.assert_recovers();
+    let more = block_on(async { server.client().get_all("more/", None).await });
     let (_, more) = more.expect("server should respond");
     assert!(
         more.len() >= acknowledged,
@@ -368,8 +369,10 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-fn place(bytes: &[u8], of: &[u8]) -> usize {
-    let found = bytes.windows(of.len()).position(|part| part == of);
+fn position(bytes: &[u8], needle: &[u8]) -> usize {
+    let found = bytes
+        .windows(needle.len())
+        .position(|window| window == needle);
     found.expect("log should contain the value")
 }
 

@@ -57,7 +57,7 @@ async fn scenario(channel: Channel) -> Vec<String> {
     users(channel, &mut transcript).await;
     // Nothing has changed.
     transcript.record("all", kv.range(range("\0", "\0")).await);
-    transcript.answers
+    transcript.responses
 }
 
 async fn ranges(kv: &mut KvClient<Channel>, transcript: &mut Transcript) {
@@ -92,8 +92,8 @@ async fn leases(channel: Channel, transcript: &mut Transcript) {
             "revoke",
             lease.lease_revoke(LeaseRevokeRequest { id }).await,
         );
-        let left = LeaseTimeToLiveRequest { id, keys: true };
-        transcript.record("time to live", lease.lease_time_to_live(left).await);
+        let time_to_live = LeaseTimeToLiveRequest { id, keys: true };
+        transcript.record("time to live", lease.lease_time_to_live(time_to_live).await);
     }
     for lease in [5, -5] {
         transcript.record("put", kv.put(PutRequest { lease, ..put("c") }).await);
@@ -199,7 +199,7 @@ fn invalid_request_responses_match_etcd() {
 /// etcd 3.5.1 panics on these requests.
 #[test]
 fn unknown_sort_order_is_rejected() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let mut kv = server.kv().await;
         for (sort_order, sort_target) in [(7, 0), (0, 7), (-1, 0)] {
@@ -220,12 +220,12 @@ fn unknown_sort_order_is_rejected() {
 /// etcd 3.5.1 accepts these permissions, but newer versions do not.
 #[test]
 fn permission_on_empty_range_is_rejected() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let mut auth = AuthClient::new(server.channel().await);
         let role = AuthRoleAddRequest { name: "r".into() };
         auth.role_add(role).await.expect("name should be unused");
-        for (key, end, is_good) in [
+        for (key, end, is_valid) in [
             ("a", "", true),
             ("a", "b", true),
             ("a", "\0", true),
@@ -245,14 +245,14 @@ fn permission_on_empty_range_is_rejected() {
                 perm: Some(perm),
             };
             let granted = auth.role_grant_permission(grant).await;
-            assert_eq!(granted.is_ok(), is_good, "{key:?} to {end:?}: {granted:?}");
+            assert_eq!(granted.is_ok(), is_valid, "{key:?} to {end:?}: {granted:?}");
         }
     });
 }
 
 #[test]
 fn expired_token_is_rejected() {
-    let server = Server::ours_with(&[&CHEAP_PASSWORDS[..], &["--auth-token-ttl=1"]].concat());
+    let server = Server::single_with(&[&CHEAP_PASSWORDS[..], &["--auth-token-ttl=1"]].concat());
     block_on(async {
         let channel = server.channel().await;
         let mut auth = AuthClient::new(channel.clone());

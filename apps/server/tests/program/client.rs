@@ -4,18 +4,18 @@ use std::io::Read;
 use std::net::TcpListener;
 
 use crate::common::Server;
-use crate::ctl::{ctl, soon, text};
+use crate::ctl::{ctl, retry, text};
 
 #[test]
 fn help_lists_only_relevant_flags() {
-    for (command, own) in [
+    for (command, own_flag) in [
         ("serve", "--listen-client-urls"),
         ("recover", "--accept-data-loss"),
         ("completion", "fish"),
         ("get", "--prefix"),
     ] {
         let help = text(&ctl(&[command, "--help"]).stdout);
-        assert!(help.contains(own), "{help}");
+        assert!(help.contains(own_flag), "{help}");
         for flag in ["--endpoints", "--write-out", "--command-timeout", "--hex"] {
             assert_eq!(help.contains(flag), command == "get", "{flag}: {help}");
         }
@@ -24,19 +24,19 @@ fn help_lists_only_relevant_flags() {
 
 #[test]
 fn hex_flag_prints_keys_and_values_in_hexadecimal() {
-    let server = Server::ours();
-    soon(&server.client_url, &["put", "key", "ÿ"]);
-    let shown = soon(&server.client_url, &["get", "key", "--hex"]);
-    assert_eq!(shown, "\\x6b\\x65\\x79\n\\xc3\\xbf\n");
-    let shown = soon(&server.client_url, &["del", "--prev-kv", "key", "--hex"]);
-    assert_eq!(shown, "1\n\\x6b\\x65\\x79\n\\xc3\\xbf\n");
+    let server = Server::single();
+    retry(&server.client_url, &["put", "key", "ÿ"]);
+    let output = retry(&server.client_url, &["get", "key", "--hex"]);
+    assert_eq!(output, "\\x6b\\x65\\x79\n\\xc3\\xbf\n");
+    let output = retry(&server.client_url, &["del", "--prev-kv", "key", "--hex"]);
+    assert_eq!(output, "1\n\\x6b\\x65\\x79\n\\xc3\\xbf\n");
 }
 
 /// If the leader is killed during a request, the client's request either times out or fails because
 /// the connection is closed.
 #[test]
 fn unanswered_membership_change_has_unknown_outcome() {
-    for hangs_up in [false, true] {
+    for disconnects in [false, true] {
         let server = TcpListener::bind("127.0.0.1:0").expect("a port should be free");
         let address = server
             .local_addr()
@@ -46,14 +46,14 @@ fn unanswered_membership_change_has_unknown_outcome() {
             let (mut client, _) = server.accept().expect("client should connect");
             // On a busy host, the client may time out before it has sent its request.
             drop(client.read_exact(&mut [0; 100]));
-            (!hangs_up).then_some(client)
+            (!disconnects).then_some(client)
         });
-        let asks = ["--endpoints", &address, "--command-timeout=1s"];
+        let flags = ["--endpoints", &address, "--command-timeout=1s"];
         let add = ["member", "add", "x", "--peer-urls=http://h:1"];
-        let logged = text(&ctl(&[&asks[..], &add].concat()).stderr);
+        let logged = text(&ctl(&[&flags[..], &add].concat()).stderr);
         drop(request.join().expect("server thread should not panic"));
-        for doubt in ["the outcome is unknown", "check with `member list`"] {
-            assert!(logged.contains(doubt), "{logged}");
+        for hint in ["the outcome is unknown", "check with `member list`"] {
+            assert!(logged.contains(hint), "{logged}");
         }
     }
 }
@@ -88,9 +88,9 @@ fn read_fails_over_when_connection_breaks() {
             drop(client.read_exact(&mut [0; 100]));
         }
     });
-    let server = Server::ours();
-    soon(&server.client_url, &["put", "key", "value"]);
+    let server = Server::single();
+    retry(&server.client_url, &["put", "key", "value"]);
     let both = format!("{address},{}", server.client_url);
-    let got = ctl(&["--endpoints", &both, "get", "key"]);
-    assert_eq!(text(&got.stdout), "key\nvalue\n", "{got:?}");
+    let output = ctl(&["--endpoints", &both, "get", "key"]);
+    assert_eq!(text(&output.stdout), "key\nvalue\n", "{output:?}");
 }

@@ -40,10 +40,10 @@ pub async fn leader(servers: &[Server]) -> usize {
     eventually_async(async || {
         for (number, server) in servers.iter().enumerate() {
             let mut client = MaintenanceClient::new(server.channel().await);
-            if let Ok(answer) = client.status(StatusRequest {}).await {
-                let answer = answer.into_inner();
-                let own = answer.header.as_ref().map(|header| header.member_id);
-                if own == Some(answer.leader) {
+            if let Ok(response) = client.status(StatusRequest {}).await {
+                let response = response.into_inner();
+                let member_id = response.header.as_ref().map(|header| header.member_id);
+                if member_id == Some(response.leader) {
                     return Ok(number);
                 }
             }
@@ -63,14 +63,19 @@ fn acknowledged_writes_survive_kill_9() {
         for server in &servers {
             assert_eq!(count(server).await, 30, "{}", server.client_url);
         }
-        let led = leader(&servers).await;
-        servers[led].kill();
+        let old_leader = leader(&servers).await;
+        servers[old_leader].kill();
         for n in 0..10 {
-            put(&servers, (led + 1 + n % 2) % 3, &format!("without{n}")).await;
+            put(
+                &servers,
+                (old_leader + 1 + n % 2) % 3,
+                &format!("without{n}"),
+            )
+            .await;
         }
-        servers[led].restart();
+        servers[old_leader].restart();
         assert_eq!(
-            count(&servers[led]).await,
+            count(&servers[old_leader]).await,
             40,
             "the old leader has caught up"
         );
@@ -117,15 +122,15 @@ fn status_reports_commit_index_as_raft_index() {
     block_on(async {
         let mut servers = Server::three();
         put(&servers, 0, "key").await;
-        let alone = leader(&servers).await;
+        let survivor = leader(&servers).await;
         let others = servers.iter_mut().enumerate();
         others
-            .filter(|(number, _)| *number != alone)
+            .filter(|(number, _)| *number != survivor)
             .for_each(|(_, server)| server.kill());
-        let unconfirmed = put(&servers, alone, "lonely");
+        let unconfirmed = put(&servers, survivor, "lonely");
         let confirmed = tokio::time::timeout(Duration::from_secs(1), unconfirmed).await;
         confirmed.expect_err("write should not commit without a quorum");
-        let mut client = MaintenanceClient::new(servers[alone].channel().await);
+        let mut client = MaintenanceClient::new(servers[survivor].channel().await);
         let status = client
             .status(StatusRequest {})
             .await
@@ -142,22 +147,22 @@ fn lagging_replica_catches_up_after_compaction() {
     block_on(async {
         let mut servers = Server::three_with_elections(&["--snapshot-count", "20"]);
         put(&servers, 0, "first").await;
-        let away = (leader(&servers).await + 1) % 3;
-        servers[away].kill();
+        let lagging = (leader(&servers).await + 1) % 3;
+        servers[lagging].kill();
         // The store flushes as soon as 16 MiB are pending.
         let value = Bytes::from(vec![b'x'; 1 << 20]);
         for number in 0..40 {
             let key = format!("key{number}");
-            put_value(&servers, (away + 1) % 3, &key, value.clone()).await;
+            put_value(&servers, (lagging + 1) % 3, &key, value.clone()).await;
         }
-        servers[away].restart();
-        assert_eq!(count(&servers[away]).await, 41);
+        servers[lagging].restart();
+        assert_eq!(count(&servers[lagging]).await, 41);
     });
 }
 
 #[test]
-fn a_replica_listens_on_all_its_peer_urls() {
-    let mut server = Server::ours();
+fn replica_listens_on_all_peer_urls() {
+    let mut server = Server::single();
     block_on(put(std::slice::from_ref(&server), 0, "key"));
     server.kill();
     let first = server.flag("--listen-peer-urls");
@@ -174,20 +179,20 @@ fn initial_members_wait_for_each_other() {
     let witness = [full[0], full[1], "--witness"];
     // The invalid flag keeps the last member from starting.
     let late = [full[0], full[1], "--log-level", "invalid"];
-    let mut three = Server::cluster_with_elections(&[&full, &witness, &late]);
-    let missing = format!("waiting for m2={}", three[2].flag("--listen-peer-urls"));
-    for server in &mut three[..2] {
+    let mut servers = Server::cluster_with_elections(&[&full, &witness, &late]);
+    let missing = format!("waiting for m2={}", servers[2].flag("--listen-peer-urls"));
+    for server in &mut servers[..2] {
         until("the reason", || server.logged().contains(&missing));
         assert!(http(server.address(), "/livez").starts_with("HTTP/1.1 200"));
         for path in ["/health", "/readyz"] {
-            let page = http(server.address(), path);
-            assert!(page.starts_with("HTTP/1.1 503"), "{page}");
-            assert!(page.contains("needs all initial members"), "{page}");
+            let response = http(server.address(), path);
+            assert!(response.starts_with("HTTP/1.1 503"), "{response}");
+            assert!(response.contains("needs all initial members"), "{response}");
         }
         assert_eq!(server.stop().code(), Some(0));
         server.restart();
     }
-    three[2].drop_flag("--log-level");
-    three[2].restart();
-    until("all members", || three.iter().all(Server::is_ready));
+    servers[2].drop_flag("--log-level");
+    servers[2].restart();
+    until("all members", || servers.iter().all(Server::is_ready));
 }

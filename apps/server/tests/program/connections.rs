@@ -43,7 +43,7 @@ async fn put(kv: &mut KvClient<Channel>, key: String) {
 
 #[test]
 fn incomplete_requests_block_neither_replica_nor_clients() {
-    let mut server = Server::ours_with_files(FILES);
+    let mut server = Server::single_with_file_limit(FILES);
     let address = server.client_url.replace("http://", "");
     block_on(async {
         let mut kv = server.kv().await;
@@ -61,7 +61,7 @@ fn incomplete_requests_block_neither_replica_nor_clients() {
         for number in 0..30 {
             put(&mut kv, format!("key{number}")).await;
         }
-        let segments = fs::read_dir(server.folder.path().join("data")).expect("path should exist");
+        let segments = fs::read_dir(server.dir.path().join("data")).expect("path should exist");
         let names = segments.map(|entry| entry.expect("path should be readable").file_name());
         let segments = names.filter(|name| name.to_string_lossy().ends_with(".wal"));
         assert!(segments.count() > 2, "the log should have grown");
@@ -72,8 +72,8 @@ fn incomplete_requests_block_neither_replica_nor_clients() {
         put(&mut kv, "last".into()).await;
         drop(half_sent);
     });
-    let ended = server.exit_status();
-    assert_eq!(ended, None, "the server should still be running");
+    let exit_status = server.exit_status();
+    assert_eq!(exit_status, None, "the server should still be running");
     let warning = "new clients must wait";
     until(warning, || server.logged().contains(warning));
 }
@@ -89,15 +89,15 @@ fn idle_connections_use_little_memory_and_block_nothing() {
     };
     setrlimit(Resource::Nofile, limit).expect("raising the soft limit should be allowed");
     // The server limits the number of client connections to half of its open file limit.
-    let places = maximum.map_or(SILENT, |files| files as usize / 2 - 100);
-    let server = Server::ours();
+    let limit = maximum.map_or(SILENT, |files| files as usize / 2 - 100);
+    let server = Server::single();
     let address = server.client_url.replace("http://", "");
     block_on(async {
         let mut kv = server.kv().await;
         put(&mut kv, "first".into()).await;
         let before = server.memory();
         let connect = |_| TcpStream::connect(&address).expect("connection should succeed");
-        let silent: Vec<TcpStream> = (0..SILENT.min(places)).map(connect).collect();
+        let silent: Vec<TcpStream> = (0..SILENT.min(limit)).map(connect).collect();
         // The server accepts connections in order, so once this put succeeds, it has accepted all
         // of the idle connections.
         put(&mut server.kv().await, "late".into()).await;
@@ -116,7 +116,7 @@ fn idle_connections_use_little_memory_and_block_nothing() {
 #[cfg(target_os = "linux")]
 #[test]
 fn open_file_exhaustion_is_reported_and_recoverable() {
-    let server = Server::ours();
+    let server = Server::single();
     let may_open = |files| {
         let maximum = getrlimit(Resource::Nofile).maximum;
         let limit = Rlimit {
@@ -159,7 +159,7 @@ fn open_file_exhaustion_is_reported_and_recoverable() {
 #[cfg(target_os = "linux")]
 #[test]
 fn replica_raises_open_file_limit() {
-    let server = Server::ours_with_files(FILES);
+    let server = Server::single_with_file_limit(FILES);
     block_on(server.channel());
     let limits = fs::read_to_string(format!("/proc/{}/limits", server.pid()));
     let limits = limits.expect("process should be running");
@@ -199,7 +199,7 @@ fn read_frame(stream: &mut TcpStream) -> (u8, u8) {
 /// header.
 #[test]
 fn full_url_is_accepted_as_authority() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(server.channel());
     let mut stream = TcpStream::connect(server.client_url.replace("http://", ""));
     let stream = stream.as_mut().expect("server should accept connections");
@@ -212,19 +212,19 @@ fn full_url_is_accepted_as_authority() {
     .concat();
     let sent = [HTTP_2, &frame(HEADERS, &request)].concat();
     stream.write_all(&sent).expect("request should be sent");
-    let answer_kind = loop {
+    let response_kind = loop {
         if let (kind, 1) = read_frame(stream) {
             break kind;
         }
     };
-    assert_eq!(answer_kind, HEADERS, "the request should not be reset");
+    assert_eq!(response_kind, HEADERS, "the request should not be reset");
 }
 
 /// Each deadline is sent as a distinct header value, so many deadlines fill the connection's HPACK
 /// table. It has room for fewer than 80 of them.
 #[test]
 fn connection_survives_many_distinct_deadlines() {
-    let server = Server::ours_with_long_timeout(&[]);
+    let server = Server::single_with_long_timeout(&[]);
     block_on(async {
         let mut kv = server.kv().await;
         for number in 0..300 {
@@ -233,19 +233,19 @@ fn connection_survives_many_distinct_deadlines() {
                 ..RangeRequest::default()
             });
             request.set_timeout(Duration::from_millis(100_000 + number));
-            let answer = kv.range(request).await;
-            answer.unwrap_or_else(|status| panic!("request {number}: {status}"));
+            let response = kv.range(request).await;
+            response.unwrap_or_else(|status| panic!("request {number}: {status}"));
         }
     });
 }
 
 #[test]
 fn malformed_frames_close_only_their_connection() {
-    let server = Server::ours();
+    let server = Server::single();
     let address = server.client_url.replace("http://", "");
     let send = |frames: &[u8]| {
         let mut stream = TcpStream::connect(&address).expect("server should accept connections");
-        let wait = stream.set_read_timeout(Some(timeouts::BOUND));
+        let wait = stream.set_read_timeout(Some(timeouts::TEST_TIMEOUT));
         wait.expect("timeout should be set");
         stream.write_all(HTTP_2).expect("request should be sent");
         // The server may close the connection before everything is sent.

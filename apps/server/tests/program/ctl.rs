@@ -37,7 +37,7 @@ pub fn text(bytes: &[u8]) -> String {
 
 /// Repeats a command until it succeeds and returns its output. The output is empty if the command
 /// is not idempotent and an attempt that timed out has taken effect.
-pub fn soon(endpoints: &str, args: &[&str]) -> String {
+pub fn retry(endpoints: &str, args: &[&str]) -> String {
     let mut printed = String::new();
     let mut has_timed_out = false;
     until(&format!("{args:?}"), || {
@@ -69,7 +69,7 @@ pub fn rejected(endpoints: &str, args: &[&str], reason: &str) -> Output {
 
 /// Returns the rows of `member list`.
 pub fn members(endpoints: &str) -> Vec<String> {
-    let list = soon(endpoints, &["member", "list"]);
+    let list = retry(endpoints, &["member", "list"]);
     list.lines().map(Into::into).collect()
 }
 
@@ -81,8 +81,8 @@ pub fn after<'a>(text: &'a str, label: &str) -> &'a str {
 
 /// Returns the newest revision that the server reports.
 pub fn revision(endpoint: &str) -> i64 {
-    let shown = soon(endpoint, &["get", "key0", "--write-out=json"]);
-    let number = after(&shown, "\"revision\":");
+    let output = retry(endpoint, &["get", "key0", "--write-out=json"]);
+    let number = after(&output, "\"revision\":");
     let number = number
         .split([',', '}'])
         .next()

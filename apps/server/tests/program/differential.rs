@@ -31,36 +31,36 @@ enum Step {
     Compact(CompactionRequest),
 }
 
-async fn answer(client: &mut KvClient<Channel>, step: Step) -> String {
-    let answer = match step {
-        Step::Range(request) => client.range(request).await.map(|answer| {
-            let mut answer = answer.into_inner();
-            blank(&mut answer.header);
-            format!("{answer:?}")
+async fn execute(client: &mut KvClient<Channel>, step: Step) -> String {
+    let response = match step {
+        Step::Range(request) => client.range(request).await.map(|response| {
+            let mut response = response.into_inner();
+            blank(&mut response.header);
+            format!("{response:?}")
         }),
-        Step::Put(request) => client.put(request).await.map(|answer| {
-            let mut answer = answer.into_inner();
-            blank(&mut answer.header);
-            format!("{answer:?}")
+        Step::Put(request) => client.put(request).await.map(|response| {
+            let mut response = response.into_inner();
+            blank(&mut response.header);
+            format!("{response:?}")
         }),
-        Step::Delete(request) => client.delete_range(request).await.map(|answer| {
-            let mut answer = answer.into_inner();
-            blank(&mut answer.header);
-            format!("{answer:?}")
+        Step::Delete(request) => client.delete_range(request).await.map(|response| {
+            let mut response = response.into_inner();
+            blank(&mut response.header);
+            format!("{response:?}")
         }),
-        Step::Txn(request) => client.txn(request).await.map(|answer| {
-            let mut answer = answer.into_inner();
-            blank(&mut answer.header);
-            blank_all(&mut answer.responses);
-            format!("{answer:?}")
+        Step::Txn(request) => client.txn(request).await.map(|response| {
+            let mut response = response.into_inner();
+            blank(&mut response.header);
+            blank_all(&mut response.responses);
+            format!("{response:?}")
         }),
-        Step::Compact(request) => client.compact(request).await.map(|answer| {
-            let mut answer = answer.into_inner();
-            blank(&mut answer.header);
-            format!("{answer:?}")
+        Step::Compact(request) => client.compact(request).await.map(|response| {
+            let mut response = response.into_inner();
+            blank(&mut response.header);
+            format!("{response:?}")
         }),
     };
-    answer.unwrap_or_else(|status: Status| format!("{:?}: {}", status.code(), status.message()))
+    response.unwrap_or_else(|status: Status| format!("{:?}: {}", status.code(), status.message()))
 }
 
 fn blank(header: &mut Option<ResponseHeader>) {
@@ -90,20 +90,20 @@ fn compare(name: &str, steps: Vec<Step>) {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let etcd = Server::etcd(Path::new(&etcd));
-    let ours = Server::ours();
+    let ours = Server::single();
     let differences = timeouts::block_on(async {
         let mut etcd = etcd.kv().await;
         let mut ours = ours.kv().await;
         let mut differences = Vec::new();
         for (number, step) in steps.into_iter().enumerate() {
-            let theirs = answer(&mut etcd, step.clone());
-            let mine = answer(&mut ours, step.clone());
-            let (theirs, mine) = tokio::join!(theirs, mine);
-            if theirs != mine {
+            let expected = execute(&mut etcd, step.clone());
+            let actual = execute(&mut ours, step.clone());
+            let (expected, actual) = tokio::join!(expected, actual);
+            if expected != actual {
                 let mut step = format!("{step:?}");
                 step.truncate(2000);
                 differences.push(format!(
-                    "step {number}: {step}\n  etcd: {theirs}\n  ours: {mine}"
+                    "step {number}: {step}\n  etcd: {expected}\n  ours: {actual}"
                 ));
             }
         }
@@ -264,14 +264,14 @@ fn puts_and_deletes_with_options() {
         ignore_value: true,
         ..put_request("a", "")
     };
-    let keeps_nothing = PutRequest {
+    let missing_lease = PutRequest {
         lease: 5,
         ..ignore_value.clone()
     };
     let steps = vec![
         Step::Put(ignore_value.clone()),
-        Step::Put(keeps_nothing.clone()),
-        txn(vec![Request::RequestPut(keeps_nothing)]),
+        Step::Put(missing_lease.clone()),
+        txn(vec![Request::RequestPut(missing_lease)]),
         Step::Put(PutRequest {
             ignore_lease: true,
             ..request.clone()

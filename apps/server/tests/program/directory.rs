@@ -10,30 +10,32 @@ use std::time::Duration;
 use crate::common::seeded::{FailedStart, SeededServer};
 use crate::common::timeouts::{output, poll};
 use crate::common::{PROGRAM, free_url};
-use crate::ctl::{self, soon};
+use crate::ctl::{self, retry};
 
 /// A failed start must not leave a data directory behind, because that directory would record
 /// members that never existed.
 #[test]
 fn port_in_use_leaves_no_directory_behind() {
     for flag in ["--listen-client-urls", "--listen-peer-urls"] {
-        let mut kept = SeededServer::killed();
-        fs::remove_dir_all(kept.data()).expect("path should exist");
-        let address = kept.flag(flag).replace("http://", "");
-        let held = TcpListener::bind(&address).expect("port should be free");
-        kept.refused_with(&[]).with(1, &[&address, " in use", flag]);
+        let mut server = SeededServer::killed();
+        fs::remove_dir_all(server.data()).expect("path should exist");
+        let address = server.flag(flag).replace("http://", "");
+        let listener = TcpListener::bind(&address).expect("port should be free");
+        server
+            .failed_start(&[])
+            .assert_error(1, &[&address, " in use", flag]);
         assert!(
-            !kept.data().exists(),
+            !server.data().exists(),
             "{flag}: the directory should not exist"
         );
         let other = free_url();
         let initial_member = format!("default={other}");
-        kept.0.set_flag("--listen-peer-urls", &other);
-        kept.0.set_flag("--initial-advertise-peer-urls", &other);
-        kept.0.set_flag("--initial-cluster", &initial_member);
-        drop(held);
-        kept.0.restart();
-        soon(&kept.0.client_url, &["put", "key", "x"]);
+        server.0.set_flag("--listen-peer-urls", &other);
+        server.0.set_flag("--initial-advertise-peer-urls", &other);
+        server.0.set_flag("--initial-cluster", &initial_member);
+        drop(listener);
+        server.0.restart();
+        retry(&server.0.client_url, &["put", "key", "x"]);
     }
 }
 
@@ -41,21 +43,21 @@ fn port_in_use_leaves_no_directory_behind() {
 /// reported as corrupt.
 #[test]
 fn server_killed_during_bootstrap_starts_again() {
-    let mut kept = SeededServer::killed();
-    for moment in 0..30 {
-        fs::remove_dir_all(kept.data()).expect("path should exist");
+    let mut server = SeededServer::killed();
+    for delay in 0..30 {
+        fs::remove_dir_all(server.data()).expect("path should exist");
         let mut command = Command::new(PROGRAM);
-        command.args(kept.0.args()).stderr(Stdio::null());
-        let mut begins = command.spawn().expect("process should start");
+        command.args(server.0.args()).stderr(Stdio::null());
+        let mut child = command.spawn().expect("process should start");
         poll("the data directory", Duration::from_micros(100), || {
-            kept.data().exists()
+            server.data().exists()
         });
-        thread::sleep(Duration::from_millis(moment) / 2);
-        begins.kill().expect("process should be running");
-        begins.wait().expect("failed to wait for the process");
-        kept.0.restart();
-        soon(&kept.0.client_url, &["put", "key", "x"]);
-        kept.0.kill();
+        thread::sleep(Duration::from_millis(delay) / 2);
+        child.kill().expect("process should be running");
+        child.wait().expect("failed to wait for the process");
+        server.0.restart();
+        retry(&server.0.client_url, &["put", "key", "x"]);
+        server.0.kill();
     }
 }
 
@@ -63,73 +65,78 @@ fn server_killed_during_bootstrap_starts_again() {
 #[cfg(target_os = "linux")]
 #[test]
 fn low_open_file_limit_is_not_blamed_on_disk_or_port() {
-    let mut kept = SeededServer::killed();
-    let mut advice = 0;
+    let mut server = SeededServer::killed();
+    let mut hints = 0;
     for files in 9..18 {
         let limited = format!("ulimit -n {files} && exec timeout 5 \"$0\" \"$@\"");
         let mut command = Command::new("/bin/sh");
-        command.args(["-c", &limited, PROGRAM]).args(kept.0.args());
+        command
+            .args(["-c", &limited, PROGRAM])
+            .args(server.0.args());
         let logged = ctl::text(&output(&mut command).stderr);
         let is_blamed = |what: &&str| logged.contains(what);
         let others = ["check the disk", "choose another"];
         assert_eq!(others.iter().find(|hint| is_blamed(hint)), None, "{logged}");
-        advice += usize::from(logged.contains("raise the limit on open files (`ulimit -n`)"));
+        hints += usize::from(logged.contains("raise the limit on open files (`ulimit -n`)"));
     }
-    assert!(advice > 2, "{advice}");
-    kept.is_intact();
+    assert!(hints > 2, "{hints}");
+    server.assert_recovers();
 }
 
 /// The server must not start an empty cluster in an etcd data directory, because the existing data
 /// would then appear to be lost.
 #[test]
 fn etcd_data_directory_is_left_untouched() {
-    let kept = SeededServer::killed();
-    let etcds = kept.0.folder.path().join("etcds");
-    fs::create_dir_all(etcds.join("member/snap")).expect("directory should be created");
-    let rejected = kept.refused_with(&[("--data-dir", &etcds.display().to_string())]);
-    rejected.with(1, &["contains etcd data", "use another --data-dir"]);
-    assert_eq!(fs::read_dir(&etcds).expect("path should exist").count(), 1);
+    let server = SeededServer::killed();
+    let etcd_dir = server.0.dir.path().join("etcds");
+    fs::create_dir_all(etcd_dir.join("member/snap")).expect("directory should be created");
+    let rejected = server.failed_start(&[("--data-dir", &etcd_dir.display().to_string())]);
+    rejected.assert_error(1, &["contains etcd data", "use another --data-dir"]);
+    assert_eq!(
+        fs::read_dir(&etcd_dir).expect("path should exist").count(),
+        1
+    );
 }
 
 /// The error contains the same hint, regardless of which file or subdirectory is inaccessible.
 #[test]
 fn permission_error_includes_path_and_hint() {
-    let mut kept = SeededServer::killed();
-    let data = kept.data();
-    let closed = kept.0.folder.path().join("closed");
+    let mut server = SeededServer::killed();
+    let data = server.data();
+    let closed = server.0.dir.path().join("closed");
     fs::create_dir(&closed).expect("directory should be created");
-    let parts = [
+    let paths = [
         (data.join("state/store.redb"), 0o400, &data),
         (data.join("lock"), 0o400, &data),
         (data.clone(), 0o500, &data),
         (data.clone(), 0o000, &data),
         (closed.clone(), 0o500, &closed.join("new")),
     ];
-    for (part, mode, data) in parts {
-        let before = fs::metadata(&part)
+    for (path, mode, data) in paths {
+        let before = fs::metadata(&path)
             .expect("path should exist")
             .permissions();
-        fs::set_permissions(&part, Permissions::from_mode(mode))
+        fs::set_permissions(&path, Permissions::from_mode(mode))
             .expect("permissions should be changed");
         let data = data.display().to_string();
-        let rejected = run_unprivileged(&kept.args_with(&[("--data-dir", &data)]));
-        fs::set_permissions(&part, before).expect("permissions should be changed");
-        let part = part.display().to_string();
-        let advice = "check its owner and permissions";
-        rejected.with(1, &[&part, "Permission denied", advice]);
+        let rejected = run_unprivileged(&server.args_with(&[("--data-dir", &data)]));
+        fs::set_permissions(&path, before).expect("permissions should be changed");
+        let path = path.display().to_string();
+        let hints = "check its owner and permissions";
+        rejected.assert_error(1, &[&path, "Permission denied", hints]);
     }
-    kept.is_intact();
+    server.assert_recovers();
 }
 
 /// Runs the binary without privileges, because root can bypass file permissions.
 fn run_unprivileged(args: &[String]) -> FailedStart {
-    let around: &[&str] = if rustix::process::geteuid().is_root() {
+    let wrapper: &[&str] = if rustix::process::geteuid().is_root() {
         &["setpriv", "--bounding-set=-all", "--inh-caps=-all"]
     } else {
         &["env"]
     };
-    let mut command = Command::new(around[0]);
-    command.args(&around[1..]).arg(PROGRAM).args(args);
+    let mut command = Command::new(wrapper[0]);
+    command.args(&wrapper[1..]).arg(PROGRAM).args(args);
     let rejected = output(command.stdin(Stdio::null()));
     FailedStart {
         code: rejected.status.code(),

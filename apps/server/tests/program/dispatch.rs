@@ -9,23 +9,23 @@ use littleraft_test_support::{skipped, until};
 use tonic::body::Body;
 use tonic::codegen::Service;
 
-use crate::common::timeouts::{BOUND, block_on};
+use crate::common::timeouts::{TEST_TIMEOUT, block_on};
 use crate::common::{Server, TWO_AND_A_WITNESS, free_port};
-use crate::ctl::{ctl, soon, text};
+use crate::ctl::{ctl, retry, text};
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 /// A gRPC message that puts the key `k`.
 const PUT_MESSAGE: &str = "\0\0\0\0\x03\x0a\x01k";
 const PUT_JSON: &str = r#"{"key":"aw=="}"#;
 const LOCAL: &str = "Host: localhost";
-const FRIEND: &str = "http://friend.example:8000";
+const ALLOWED_ORIGIN: &str = "http://friend.example:8000";
 
 /// Sends an HTTP/1.1 request and returns the response in lowercase.
 fn send_request(address: &str, line: &str, headers: &[&str], body: &str) -> String {
     until("the port", || TcpStream::connect(address).is_ok());
     let mut stream = TcpStream::connect(address).expect("server should accept connections");
     stream
-        .set_read_timeout(Some(BOUND))
+        .set_read_timeout(Some(TEST_TIMEOUT))
         .expect("timeout should be set");
     let headers = headers.join("\r\n");
     let length = body.len();
@@ -35,14 +35,14 @@ fn send_request(address: &str, line: &str, headers: &[&str], body: &str) -> Stri
     stream
         .write_all(request.as_bytes())
         .expect("request should be sent");
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // A server that has not read the body may reset the connection after responding.
-    drop(stream.read_to_end(&mut answer));
-    text(&answer).to_lowercase()
+    drop(stream.read_to_end(&mut response));
+    text(&response).to_lowercase()
 }
 
-fn code(answer: &str) -> &str {
-    answer.split(' ').nth(1).unwrap_or(answer)
+fn code(response: &str) -> &str {
+    response.split(' ').nth(1).unwrap_or(response)
 }
 
 /// Puts a key over HTTP/2 with the given headers.
@@ -56,19 +56,19 @@ fn put_by_http2(server: &Server, headers: &[(&str, &str)]) -> StatusCode {
         let mut channel = server.channel().await;
         let ready = std::future::poll_fn(|context| channel.poll_ready(context));
         ready.await.expect("channel should be ready");
-        let answer = channel
+        let response = channel
             .call(request.expect("request should be valid"))
             .await;
-        answer.expect("request should succeed").status()
+        response.expect("request should succeed").status()
     })
 }
 
 fn has_key(server: &Server) -> bool {
-    !soon(&server.client_url, &["get", "k"]).is_empty()
+    !retry(&server.client_url, &["get", "k"]).is_empty()
 }
 
 fn started(flags: &[&str]) -> Server {
-    let server = Server::ours_with(flags);
+    let server = Server::single_with(flags);
     assert!(!has_key(&server));
     server
 }
@@ -79,15 +79,21 @@ fn only_grpc_reaches_the_services() {
     for kind in ["text/plain", "application/grpc"] {
         let headers = [LOCAL, &format!("Content-Type: {kind}")];
         let line = format!("POST {PUT}");
-        let answer = send_request(server.address(), &line, &headers, PUT_MESSAGE);
-        assert_eq!(code(&answer), "404", "{kind}");
+        let response = send_request(server.address(), &line, &headers, PUT_MESSAGE);
+        assert_eq!(code(&response), "404", "{kind}");
     }
     for kind in ["text/plain", "application/grpc-web", "application/grpcx"] {
-        let answer = put_by_http2(&server, &[("content-type", kind)]);
-        assert_eq!(answer, StatusCode::NOT_FOUND, "{kind}");
+        let response = put_by_http2(&server, &[("content-type", kind)]);
+        assert_eq!(response, StatusCode::NOT_FOUND, "{kind}");
     }
-    let of_a_page = [("content-type", "application/grpc"), ("origin", FRIEND)];
-    assert_eq!(put_by_http2(&server, &of_a_page), StatusCode::FORBIDDEN);
+    let browser_headers = [
+        ("content-type", "application/grpc"),
+        ("origin", ALLOWED_ORIGIN),
+    ];
+    assert_eq!(
+        put_by_http2(&server, &browser_headers),
+        StatusCode::FORBIDDEN
+    );
     assert!(!has_key(&server));
     put_by_http2(&server, &[("content-type", "application/grpc+proto")]);
     assert!(has_key(&server));
@@ -101,7 +107,7 @@ fn cross_origin_requests_require_cors_flag() {
         send_request(server.address(), "POST /v3/kv/put", &headers, PUT_JSON)
     };
     let closed = started(&[]);
-    let open = started(&[&format!("--cors={FRIEND}")]);
+    let open = started(&[&format!("--cors={ALLOWED_ORIGIN}")]);
     for server in [&closed, &open] {
         for headers in [
             [LOCAL, "Origin: http://evil.example"],
@@ -114,15 +120,15 @@ fn cross_origin_requests_require_cors_flag() {
         assert!(!has_key(server));
     }
     assert_eq!(code(&put(&closed, &[LOCAL])), "200", "curl sends this");
-    let answer = put(&open, &[LOCAL, &format!("Origin: {FRIEND}")]);
-    assert!(answer.contains(&format!("access-control-allow-origin: {FRIEND}")));
+    let response = put(&open, &[LOCAL, &format!("Origin: {ALLOWED_ORIGIN}")]);
+    assert!(response.contains(&format!("access-control-allow-origin: {ALLOWED_ORIGIN}")));
     assert!(has_key(&closed) && has_key(&open));
 }
 
 #[test]
 fn http_restrictions_match_etcd() {
-    let cors = format!("--cors={FRIEND}");
-    let origin = format!("Origin: {FRIEND}");
+    let cors = format!("--cors={ALLOWED_ORIGIN}");
+    let origin = format!("Origin: {ALLOWED_ORIGIN}");
     let restricting = [
         &cors,
         "--host-whitelist=localhost,::1",
@@ -147,21 +153,21 @@ fn http_restrictions_match_etcd() {
                 "OPTIONS /v3/kv/put",
                 &[LOCAL, &origin],
                 "200",
-                Some(FRIEND),
+                Some(ALLOWED_ORIGIN),
             ),
             (&open, "POST /v3/kv/put", &[evil, &origin], "200", Some("*")),
         ] {
-            let answer = send_request(server.address(), line, headers, PUT_JSON);
-            let mut lines = answer.lines();
+            let response = send_request(server.address(), line, headers, PUT_JSON);
+            let mut lines = response.lines();
             let shared = lines.find_map(|line| line.strip_prefix("access-control-allow-origin: "));
             assert_eq!(
-                (code(&answer), shared),
+                (code(&response), shared),
                 (expected, reader),
                 "{line} {headers:?}"
             );
         }
     };
-    check(&Server::ours_with);
+    check(&Server::single_with);
     match std::env::var_os("LITTLE_RAFT_ETCD") {
         Some(etcd) => check(&|flags| Server::etcd_with(Path::new(&etcd), flags)),
         None => skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path"),
@@ -170,9 +176,10 @@ fn http_restrictions_match_etcd() {
 
 #[test]
 fn dashboard_rejects_unknown_hosts_and_origins() {
-    let page = format!("127.0.0.1:{}", free_port());
-    let mut server = started(&[&format!("--listen-dashboard-urls=http://{page}")]);
-    let about = |headers: &[&str]| code(&send_request(&page, "GET /about", headers, "")).to_owned();
+    let dashboard = format!("127.0.0.1:{}", free_port());
+    let mut server = started(&[&format!("--listen-dashboard-urls=http://{dashboard}")]);
+    let about =
+        |headers: &[&str]| code(&send_request(&dashboard, "GET /about", headers, "")).to_owned();
     assert_eq!(about(&["Host: 10.0.0.1:8080"]), "200");
     assert_eq!(about(&[LOCAL, "Origin: http://localhost"]), "200");
     assert_eq!(about(&[LOCAL, "Origin: http://evil.example"]), "403");
@@ -196,9 +203,9 @@ fn each_port_serves_only_its_own_endpoints() {
         (&http, "200", "200"),
         (&metrics, "200", "404"),
     ] {
-        let got = send_request(address, "GET /version", &[LOCAL], "");
+        let output = send_request(address, "GET /version", &[LOCAL], "");
         let put = send_request(address, "POST /v3/kv/put", &[LOCAL], PUT_JSON);
-        assert_eq!((code(&got), code(&put)), (version, gateway), "{address}");
+        assert_eq!((code(&output), code(&put)), (version, gateway), "{address}");
     }
     for address in [&http, &metrics] {
         assert!(!ctl(&["--endpoints", address, "get", "k"]).status.success());
@@ -207,8 +214,8 @@ fn each_port_serves_only_its_own_endpoints() {
 
 #[test]
 fn witness_restricts_its_ports_like_other_members() {
-    let mut three = Server::cluster(TWO_AND_A_WITNESS);
-    let witness = &mut three[2];
+    let mut servers = Server::cluster(TWO_AND_A_WITNESS);
+    let witness = &mut servers[2];
     let metrics = format!("127.0.0.1:{}", free_port());
     witness.kill();
     witness.set_flag("--listen-metrics-urls", &format!("http://{metrics}"));
@@ -221,8 +228,8 @@ fn witness_restricts_its_ports_like_other_members() {
         (witness.address(), &[LOCAL, "Origin: null"], "403"),
         (&metrics, &[LOCAL], "404"),
     ] {
-        let answer = send_request(address, status, headers, "{}");
-        assert_eq!(code(&answer), expected, "{address} {headers:?}");
+        let response = send_request(address, status, headers, "{}");
+        assert_eq!(code(&response), expected, "{address} {headers:?}");
     }
 }
 
@@ -232,7 +239,7 @@ fn stream_and_learner_limits_are_enforced() {
     let mut stream =
         TcpStream::connect(server.address()).expect("server should accept connections");
     stream
-        .set_read_timeout(Some(BOUND))
+        .set_read_timeout(Some(TEST_TIMEOUT))
         .expect("timeout should be set");
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     stream.write_all(preface).expect("request should be sent");

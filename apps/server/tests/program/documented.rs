@@ -13,13 +13,13 @@ use crate::common::{PROGRAM, Server, http};
 
 /// Returns the table rows in the section `title`, as a map from name to description.
 fn rows(title: &str) -> BTreeMap<String, String> {
-    let page = fs::read_to_string("../docs/etcd-compatibility.md").expect("path should exist");
-    let section = page
+    let document = fs::read_to_string("../docs/etcd-compatibility.md").expect("path should exist");
+    let section = document
         .split("\n## ")
         .find(|section| section.starts_with(title));
     let lines = section.expect("section should exist").lines();
     let rows = lines.filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
-    let rows = rows.map(|(name, says)| (name.to_owned(), says.to_owned()));
+    let rows = rows.map(|(name, description)| (name.to_owned(), description.to_owned()));
     rows.collect()
 }
 
@@ -64,9 +64,10 @@ fn flags(add: fn(clap::Command) -> clap::Command) -> Vec<String> {
 fn every_method_is_documented() {
     let rows = rows("Methods");
     assert_eq!(rows.keys().cloned().collect::<Vec<_>>(), methods());
-    for (name, says) in rows {
-        let begins = ["same", "differs: ", "extension: "].map(|prefix| says.starts_with(prefix));
-        assert!(begins.contains(&true), "{name}: {says}");
+    for (name, description) in rows {
+        let starts_with =
+            ["same", "differs: ", "extension: "].map(|prefix| description.starts_with(prefix));
+        assert!(starts_with.contains(&true), "{name}: {description}");
     }
 }
 
@@ -75,16 +76,18 @@ fn every_flag_is_documented_correctly() {
     let rows = rows("Flags");
     let all = flags(ServeArgs::augment_args);
     assert_eq!(rows.keys().cloned().collect::<Vec<_>>(), all);
-    let begins = |word: &str| {
-        let rows = rows.iter().filter(|(_, says)| says.starts_with(word));
+    let starts_with = |word: &str| {
+        let rows = rows
+            .iter()
+            .filter(|(_, description)| description.starts_with(word));
         rows.map(|(flag, _)| flag.clone()).collect::<Vec<_>>()
     };
-    let missing = begins("ignored");
-    let rejected = begins("rejected: ");
+    let missing = starts_with("ignored");
+    let rejected = starts_with("rejected: ");
     let mut without_effect = [&missing[..], &rejected].concat();
     without_effect.sort();
     assert_eq!(without_effect, flags(EtcdFlags::augment_args));
-    let rest = ["same", "differs: ", "extension: "].map(|word| begins(word).len());
+    let rest = ["same", "differs: ", "extension: "].map(|word| starts_with(word).len());
     assert_eq!(rest.iter().sum::<usize>() + without_effect.len(), all.len());
     for flag in rejected {
         let serve = timeouts::output(Command::new(PROGRAM).args(["serve", &format!("{flag}=x")]));
@@ -98,10 +101,12 @@ fn every_flag_is_documented_correctly() {
 
 #[test]
 fn every_metric_is_documented() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(server.channel());
-    let page = http(server.address(), "/metrics");
-    let types = page.lines().filter_map(|line| line.strip_prefix("# TYPE "));
+    let document = http(server.address(), "/metrics");
+    let types = document
+        .lines()
+        .filter_map(|line| line.strip_prefix("# TYPE "));
     let printed = types.filter_map(|line| line.split(' ').next());
     let rows = rows("Metrics");
     let missing: Vec<&str> = printed.filter(|name| !rows.contains_key(*name)).collect();

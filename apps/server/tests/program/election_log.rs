@@ -6,14 +6,14 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::cluster::leader;
 use crate::common::Server;
 use crate::common::timeouts::block_on;
-use crate::ctl::{ctl, soon};
+use crate::ctl::{ctl, retry};
 use crate::flushed::strace;
 
 #[test]
 fn logs_explain_election_caused_by_slow_sync() {
     let servers = Server::three_with_elections(&[]);
     for server in &servers {
-        soon(&server.client_url, &["get", "key"]);
+        retry(&server.client_url, &["get", "key"]);
     }
     let slowly = [
         "-f",
@@ -49,7 +49,7 @@ fn logs_explain_election_caused_by_slow_sync() {
 fn is_explained(servers: &[Server], slow: usize) -> bool {
     // After a read, a server has caught up with the new leader.
     for server in servers {
-        soon(&server.client_url, &["get", "key"]);
+        retry(&server.client_url, &["get", "key"]);
     }
     let mut others = (1..3).map(|offset| servers[(slow + offset) % 3].logged());
     let log = servers[slow].logged();

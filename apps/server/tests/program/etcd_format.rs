@@ -85,8 +85,8 @@ fn store(keys: usize, value_bytes: usize) -> Vec<u8> {
 }
 
 /// Writes a store in etcd's snapshot format.
-fn etcds(folder: &TempDir, mut store: &[u8]) -> (File, usize) {
-    let path = folder.path().join("etcds");
+fn write_etcd_snapshot(dir: &TempDir, mut store: &[u8]) -> (File, usize) {
+    let path = dir.path().join("etcds");
     let mut options = File::options();
     let options = options.read(true).write(true).create(true).truncate(true);
     let mut file = options.open(path).expect("file should be created");
@@ -104,22 +104,22 @@ fn read(file: &File, bytes: usize) -> io::Result<(Snapshot, Vec<(Revision, Recor
 /// The store must span more than 100 pages, so that the B+tree has two levels of branch pages.
 #[test]
 fn store_round_trips_through_etcd_format() {
-    let folder = temp_dir();
+    let dir = temp_dir();
     for (keys, value_bytes) in [(3, 10), (200, 3000), (5, 100_000)] {
         let store = store(keys, value_bytes);
-        let (file, bytes) = etcds(&folder, &store);
+        let (file, bytes) = write_etcd_snapshot(&dir, &store);
         let (snapshot, records) =
             read(&file, bytes - HASH_BYTES).expect("snapshot should be valid");
         let mut store = &store[..];
         let mut expected = SnapshotReader::begin(&mut store).expect("snapshot should be valid");
-        let point = snapshot.point();
-        let before = expected.point().clone();
+        let point = snapshot.checkpoint();
+        let before = expected.checkpoint().clone();
         assert_eq!(
             (point.revision, point.compacted),
             (before.revision, before.compacted)
         );
-        let leases = |of: &littleraft_server::store::Checkpoint| {
-            let leases = of
+        let leases = |checkpoint: &littleraft_server::store::Checkpoint| {
+            let leases = checkpoint
                 .registry
                 .leases
                 .values()
@@ -140,16 +140,16 @@ fn store_round_trips_through_etcd_format() {
 
 #[test]
 fn corrupt_etcd_snapshot_is_rejected() {
-    let folder = temp_dir();
-    let (file, bytes) = etcds(&folder, &store(5, 10));
+    let dir = temp_dir();
+    let (file, bytes) = write_etcd_snapshot(&dir, &store(5, 10));
     let mut args = BackupArgs {
-        file: folder.path().join("etcds"),
+        file: dir.path().join("etcds"),
         skip_hash_check: false,
     };
-    let rejected = |args: &BackupArgs, why: &str| {
+    let rejected = |args: &BackupArgs, reason: &str| {
         let error = Backup::open(args).expect_err("corrupt snapshot should be rejected");
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
-        assert!(error.to_string().contains(why), "{error}");
+        assert!(error.to_string().contains(reason), "{error}");
     };
     assert!(
         Backup::open(&args)
@@ -180,22 +180,22 @@ fn corrupt_etcd_snapshot_is_rejected() {
 /// cycles.
 #[test]
 fn corrupt_etcd_snapshot_never_panics() {
-    let folder = temp_dir();
-    let (file, bytes) = etcds(&folder, &store(40, 60));
+    let dir = temp_dir();
+    let (file, bytes) = write_etcd_snapshot(&dir, &store(40, 60));
     let bytes = bytes - HASH_BYTES;
-    let mut sound = vec![0; bytes];
-    file.read_exact_at(&mut sound, 0)
+    let mut intact = vec![0; bytes];
+    file.read_exact_at(&mut intact, 0)
         .expect("path should exist");
     let mut rejected = 0;
-    let mut try_with = |at: usize, damage: &[u8]| {
-        file.write_all_at(damage, at as u64)
+    let mut try_with = |at: usize, corruption: &[u8]| {
+        file.write_all_at(corruption, at as u64)
             .expect("write should succeed");
         rejected += usize::from(read(&file, bytes).is_err());
-        file.write_all_at(&sound[at..at + damage.len()], at as u64)
+        file.write_all_at(&intact[at..at + corruption.len()], at as u64)
             .expect("write should succeed");
     };
-    for at in (0..bytes).filter(|at| sound[*at] != 0).step_by(7) {
-        try_with(at, &[sound[at] ^ 1 << (at % 8)]);
+    for at in (0..bytes).filter(|at| intact[*at] != 0).step_by(7) {
+        try_with(at, &[intact[at] ^ 1 << (at % 8)]);
     }
     for at in (0..bytes).step_by(4).filter(|at| at % PAGE_BYTES < 64) {
         let page = at / PAGE_BYTES;

@@ -21,7 +21,7 @@ use crate::accounts::{Accounts, ROOT};
 use crate::common::timeouts::{self, block_on};
 use crate::common::watches::Watches;
 use crate::common::{PROGRAM, Server, temp_dir};
-use crate::ctl::{self, after, ctl, soon, text};
+use crate::ctl::{self, after, ctl, retry, text};
 
 /// The revision at which the scenario compacts.
 const COMPACTED: i64 = 12;
@@ -31,17 +31,17 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
     let Some(etcd) = std::env::var_os("LITTLE_RAFT_ETCD").map(PathBuf::from) else {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
-    let folder = temp_dir();
-    let file = |name: &str| folder.path().join(name).display().to_string();
+    let dir = temp_dir();
+    let file = |name: &str| dir.path().join(name).display().to_string();
     let named = ["--name", "default"];
 
     let first = Server::etcd_with(&etcd, &named);
     write_test_data(&first);
     let from_etcd = file("from-etcd");
-    soon(&first.client_url, &[ROOT, "snapshot", "save", &from_etcd]);
+    retry(&first.client_url, &[ROOT, "snapshot", "save", &from_etcd]);
 
     // Users, passwords and permissions are preserved.
-    let mut ours = Server::ours_with(&named);
+    let mut ours = Server::single_with(&named);
     let littleraft = PathBuf::from(PROGRAM);
     let restored = restore(&littleraft, &[&from_etcd], &mut ours);
     assert!(
@@ -50,7 +50,10 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
     );
     for server in [&first, &ours] {
         let url = &server.client_url;
-        assert_eq!(soon(url, &["--user=one:first", "get", "key3"]), "key3\n3\n");
+        assert_eq!(
+            retry(url, &["--user=one:first", "get", "key3"]),
+            "key3\n3\n"
+        );
         let rejected = ctl(&["--endpoints", url, "--user=one:first", "get", "other"]);
         assert!(
             text(&rejected.stderr).contains("permission denied"),
@@ -58,14 +61,14 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
         );
         Accounts::at(url).disable();
     }
-    assert_eq!(seen(&ours), seen(&first));
+    assert_eq!(visible_state(&ours), visible_state(&first));
 
     let to_etcd = file("to-etcd");
     let save = ["snapshot", "save", "--format=etcd", &to_etcd];
-    soon(&ours.client_url, &save);
+    retry(&ours.client_url, &save);
     let mut second = Server::etcd_with(&etcd, &named);
     restore(&restorer(&etcd), &[&to_etcd], &mut second);
-    assert_eq!(seen(&second), seen(&first));
+    assert_eq!(visible_state(&second), visible_state(&first));
     assert_eq!(hash(&second), hash(&first));
 
     // Make etcd modify every kind of data in the restored file, then check that the result can be
@@ -79,20 +82,20 @@ fn migration_from_etcd_and_back_keeps_all_revisions() {
                 .expect("put should succeed");
         }
     });
-    soon(url, &["del", "key", "--prefix"]);
+    retry(url, &["del", "key", "--prefix"]);
     Accounts::at(url).delete_role("reader");
-    let lease = soon(url, &["lease", "list"]);
+    let lease = retry(url, &["lease", "list"]);
     let lease = lease
         .lines()
         .last()
         .expect("a lease should exist")
         .to_owned();
-    soon(url, &["lease", "revoke", &lease]);
-    soon(url, &["compaction", "900", "--physical"]);
+    retry(url, &["lease", "revoke", &lease]);
+    retry(url, &["compaction", "900", "--physical"]);
     let again = file("again");
-    soon(url, &["snapshot", "save", &again]);
+    retry(url, &["snapshot", "save", &again]);
     restore(&littleraft, &[&again, "--bump-revision=1000"], &mut ours);
-    let newest = |server: &Server| soon(&server.client_url, &["get", "", "--prefix"]);
+    let newest = |server: &Server| retry(&server.client_url, &["get", "", "--prefix"]);
     assert_eq!(newest(&ours), newest(&second));
     let revision = ctl::revision(url);
     assert_eq!(ctl::revision(&ours.client_url), revision + 1000);
@@ -139,21 +142,21 @@ fn write_test_data(server: &Server) {
         kv.txn(txn).await.expect("transaction should succeed");
     });
     for (ttl, keys) in [("1000", 2), ("2000", 0)] {
-        let granted = soon(url, &["lease", "grant", ttl]);
+        let granted = retry(url, &["lease", "grant", ttl]);
         let lease = after(&granted, "lease ")
             .split(' ')
             .next()
             .expect("output should contain an ID");
         for key in 0..keys {
-            soon(
+            retry(
                 url,
                 &["put", &format!("leased{key}"), "x", "--lease", lease],
             );
         }
     }
-    soon(url, &["compaction", &COMPACTED.to_string()]);
+    retry(url, &["compaction", &COMPACTED.to_string()]);
     // The newest write is a deletion.
-    soon(url, &["del", "key2"]);
+    retry(url, &["del", "key2"]);
     let accounts = Accounts::at(url);
     accounts.add_role("reader");
     accounts.add_role("root");
@@ -188,19 +191,19 @@ fn restore(program: &Path, args: &[&str], server: &mut Server) -> String {
         .map(|flag| [flag.to_owned(), server.flag(flag)])
         .concat();
     let mut command = Command::new(program);
-    let ended = timeouts::output(command.args(["snapshot", "restore"]).args(args).args(flags));
-    assert!(ended.status.success(), "{ended:?}");
+    let output = timeouts::output(command.args(["snapshot", "restore"]).args(args).args(flags));
+    assert!(output.status.success(), "{output:?}");
     server.restart();
-    text(&ended.stdout)
+    text(&output.stdout)
 }
 
 /// Returns all client-visible state: the keys at each revision, events, leases, users and roles.
-fn seen(server: &Server) -> Vec<Value> {
+fn visible_state(server: &Server) -> Vec<Value> {
     let url = &server.client_url;
-    let shown = |args: &[&str]| {
-        let shown = soon(url, &[args, &["--write-out=json"]].concat());
-        let mut shown: Value = serde_json::from_str(&shown).expect("JSON should be valid");
-        let fields = shown
+    let output = |args: &[&str]| {
+        let output = retry(url, &[args, &["--write-out=json"]].concat());
+        let mut output: Value = serde_json::from_str(&output).expect("JSON should be valid");
+        let fields = output
             .as_object_mut()
             .expect("output should be a JSON object");
         // These fields depend on the cluster or the time.
@@ -218,19 +221,19 @@ fn seen(server: &Server) -> Vec<Value> {
         if let Some(keys) = fields.get_mut("keys").and_then(Value::as_array_mut) {
             keys.sort_by_key(ToString::to_string);
         }
-        shown
+        output
     };
     let newest = ctl::revision(url);
-    let mut seen: Vec<Value> = (COMPACTED..=newest)
-        .map(|revision| shown(&["get", "", "--prefix", &format!("--rev={revision}")]))
+    let mut state: Vec<Value> = (COMPACTED..=newest)
+        .map(|revision| output(&["get", "", "--prefix", &format!("--rev={revision}")]))
         .collect();
-    seen.push(newest.into());
-    seen.extend(events(server, newest));
-    for lease in soon(url, &["lease", "list"]).lines().skip(1) {
-        seen.push(shown(&["lease", "timetolive", lease, "--keys"]));
+    state.push(newest.into());
+    state.extend(events(server, newest));
+    for lease in retry(url, &["lease", "list"]).lines().skip(1) {
+        state.push(output(&["lease", "timetolive", lease, "--keys"]));
     }
-    seen.extend(Accounts::at(url).describe().into_iter().map(Value::from));
-    seen
+    state.extend(Accounts::at(url).describe().into_iter().map(Value::from));
+    state
 }
 
 /// Returns all watch events after the compacted revision.
@@ -247,10 +250,10 @@ fn events(server: &Server, newest: i64) -> Vec<Value> {
             .send_request(RequestUnion::CreateRequest(watch))
             .await;
         let mut events = Vec::new();
-        let mut upto = 0;
-        while upto < newest {
+        let mut up_to = 0;
+        while up_to < newest {
             for event in watches.next().await.events {
-                upto = event.kv.as_ref().map_or(upto, |kv| kv.mod_revision);
+                up_to = event.kv.as_ref().map_or(up_to, |kv| kv.mod_revision);
                 events.push(format!("{event:?}").into());
             }
         }

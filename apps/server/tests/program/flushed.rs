@@ -12,7 +12,7 @@ use littleraft_test_support::skipped;
 
 use crate::common::timeouts::block_on;
 use crate::common::{PROGRAM, Server, free_url};
-use crate::ctl::soon;
+use crate::ctl::retry;
 
 const WRITES: usize = 40;
 
@@ -40,7 +40,7 @@ pub fn strace(server: &Server, args: &[&str]) -> Option<Child> {
     let mut strace = Command::new("strace")
         .args(args)
         .arg("-o")
-        .arg(server.folder.path().join("trace"))
+        .arg(server.dir.path().join("trace"))
         .args(["-p", &server.pid().to_string()])
         .stderr(Stdio::piped())
         .spawn()
@@ -58,7 +58,7 @@ pub fn strace(server: &Server, args: &[&str]) -> Option<Child> {
 }
 
 fn traces(server: &Server) -> Vec<String> {
-    let files = fs::read_dir(server.folder.path()).expect("path should exist");
+    let files = fs::read_dir(server.dir.path()).expect("path should exist");
     let paths = files.map(|file| file.expect("path should be readable").path());
     let is_trace = |path: &PathBuf| path.file_stem() == Some("trace".as_ref());
     let read = |path: PathBuf| fs::read_to_string(path).expect("file should be readable");
@@ -70,11 +70,11 @@ fn flushed(thread: &str, key: &str) -> Option<f64> {
     let mut calls = thread.lines().filter(|line| line.contains(".wal>"));
     calls.find(|line| line.contains(" pwrite64(") && line.contains(key))?;
     let flush = calls.next().filter(|line| line.contains(" fdatasync("))?;
-    let (call, took) = flush.strip_suffix('>')?.rsplit_once('<')?;
+    let (call, duration) = flush.strip_suffix('>')?.rsplit_once('<')?;
     let (started_at, call) = call.split_once(' ')?;
     let is_done = call.contains(") = 0 ");
-    let over = started_at.parse::<f64>().ok()? + took.parse::<f64>().ok()?;
-    is_done.then_some(over)
+    let finished_at = started_at.parse::<f64>().ok()? + duration.parse::<f64>().ok()?;
+    is_done.then_some(finished_at)
 }
 
 fn now() -> f64 {
@@ -88,7 +88,7 @@ fn now() -> f64 {
 fn write_is_synced_on_majority_before_acknowledgment() {
     let mut servers = Server::three();
     for server in &servers {
-        soon(&server.client_url, &["get", "key"]);
+        retry(&server.client_url, &["get", "key"]);
     }
     let tracers: Vec<Child> = servers.iter().map_while(trace).collect();
     if tracers.len() < servers.len() {
@@ -132,7 +132,7 @@ fn parent_of_a_new_data_directory_is_synced() {
     let args = ["-D", "-f", "-y", "-e", "trace=fsync", PROGRAM, "serve"];
     let peer = free_url();
     let server = Server::start_member("strace".as_ref(), &args, &peer, &format!("default={peer}"));
-    soon(&server.client_url, &["put", "key", "x"]);
+    retry(&server.client_url, &["put", "key", "x"]);
     let parent = fs::canonicalize(format!("{}/..", server.flag("--data-dir"))).unwrap();
     let trace = server.logged();
     assert!(

@@ -174,16 +174,16 @@ fn gateway_responses_match_etcd() {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let etcd = Server::etcd(Path::new(&etcd));
-    let ours = Server::ours();
+    let ours = Server::single();
     timeouts::block_on(async {
-        etcd.serves().await;
-        ours.serves().await;
-        etcd.has_agreed_on_a_version().await;
+        etcd.wait_until_serving().await;
+        ours.wait_until_serving().await;
+        etcd.wait_for_cluster_version().await;
     });
     for (path, body, count) in SCRIPT {
-        let [theirs, mine] = [&etcd, &ours].map(|server| {
-            let mut answer = post(server, path, body);
-            let mut objects: Vec<_> = (0..*count).map_while(|_| answer.next()).collect();
+        let [expected, actual] = [&etcd, &ours].map(|server| {
+            let mut response = post(server, path, body);
+            let mut objects: Vec<_> = (0..*count).map_while(|_| response.next()).collect();
             objects.iter_mut().for_each(blank);
             for object in &mut objects {
                 // Only Little Raft sets the `error` field, which duplicates the error message for
@@ -192,15 +192,15 @@ fn gateway_responses_match_etcd() {
                     fields.remove("error");
                 }
             }
-            (answer.code, objects)
+            (response.code, objects)
         });
-        assert_eq!(mine, theirs, "{path} {body}\n(ours is left)");
+        assert_eq!(actual, expected, "{path} {body}\n(ours is left)");
     }
 }
 
 impl Server {
     /// Waits until the server has a leader.
-    async fn serves(&self) {
+    async fn wait_until_serving(&self) {
         let request = littleraft_api::etcdserverpb::RangeRequest {
             key: "key".into(),
             ..Default::default()
@@ -211,7 +211,7 @@ impl Server {
 
     /// Waits until etcd has determined its cluster version, which takes up to 5 s after the first
     /// election. Until then, etcd rejects all downgrade requests.
-    async fn has_agreed_on_a_version(&self) {
+    async fn wait_for_cluster_version(&self) {
         eventually_async(async || {
             let version = http(self.address(), "/version");
             if version.contains("not_decided") {
@@ -226,8 +226,8 @@ impl Server {
 
 #[test]
 fn token_is_accepted_with_and_without_bearer_prefix() {
-    let server = Server::ours_with(&["--bcrypt-cost=4"]);
-    timeouts::block_on(server.serves());
+    let server = Server::single_with(&["--bcrypt-cost=4"]);
+    timeouts::block_on(server.wait_until_serving());
     let login = r#"{"name":"root","password":"secret"}"#;
     for (path, body) in [
         ("/v3/auth/user/add", login),
@@ -236,9 +236,11 @@ fn token_is_accepted_with_and_without_bearer_prefix() {
     ] {
         assert_eq!(post(&server, path, body).code, "200", "{path}");
     }
-    let answer = post(&server, "/v3/auth/authenticate", login).next();
-    let answer = answer.expect("authentication should succeed");
-    let token = answer["token"].as_str().expect("token should be a string");
+    let response = post(&server, "/v3/auth/authenticate", login).next();
+    let response = response.expect("authentication should succeed");
+    let token = response["token"]
+        .as_str()
+        .expect("token should be a string");
     let read = |token: &str| {
         let header = format!("Authorization: {token}\r\n");
         post_with(&header, &server, "/v3/kv/range", r#"{"key":"Zm9v"}"#).code
@@ -251,8 +253,8 @@ fn token_is_accepted_with_and_without_bearer_prefix() {
 
 #[test]
 fn watch_streams_events_as_they_happen() {
-    let server = Server::ours();
-    timeouts::block_on(server.serves());
+    let server = Server::single();
+    timeouts::block_on(server.wait_until_serving());
     let mut watch = post(&server, "/v3/watch", r#"{"create_request":{"key":"Zm9v"}}"#);
     let created = watch.next().expect("stream should continue");
     assert_eq!(created["result"]["created"], json!(true), "{created}");
@@ -260,15 +262,15 @@ fn watch_streams_events_as_they_happen() {
         let put = format!(r#"{{"key":"Zm9v","value":"{value}"}}"#);
         assert_eq!(post(&server, "/v3/kv/put", &put).code, "200");
         let event = watch.next().expect("stream should continue");
-        let told = &event["result"]["events"][0]["kv"]["value"];
-        assert_eq!(told, value, "{event}");
+        let received = &event["result"]["events"][0]["kv"]["value"];
+        assert_eq!(received, value, "{event}");
     }
 }
 
 #[test]
 fn malformed_requests_are_rejected() {
-    let server = Server::ours();
-    timeouts::block_on(server.serves());
+    let server = Server::single();
+    timeouts::block_on(server.wait_until_serving());
     let large = format!(r#"{{"key":"{}"}}"#, "a".repeat(5 << 20));
     let deep = r#"{"success":[{"request_txn":"#.repeat(200);
     for (path, body, code) in [
@@ -281,25 +283,25 @@ fn malformed_requests_are_rejected() {
         ("/v3/kv/txn", &deep, "400"),
         ("/v3/watch", "x", "400"),
     ] {
-        let mut answer = post(&server, path, body);
-        let text = answer.next().expect("response should have a body");
+        let mut response = post(&server, path, body);
+        let text = response.next().expect("response should have a body");
         let body = &body[..body.len().min(50)];
-        assert_eq!(answer.code, code, "{path} {body}: {text}");
+        assert_eq!(response.code, code, "{path} {body}: {text}");
         assert!(text["message"].is_string(), "{text}");
     }
 }
 
 #[test]
 fn witness_redirects_clients_to_other_members() {
-    let three = Server::cluster(TWO_AND_A_WITNESS);
-    let witness = &three[2];
+    let servers = Server::cluster(TWO_AND_A_WITNESS);
+    let witness = &servers[2];
     timeouts::block_on(witness.channel());
-    let mut answer = post(witness, "/v3/kv/range", r#"{"key":"Zm9v"}"#);
-    let text = answer
+    let mut response = post(witness, "/v3/kv/range", r#"{"key":"Zm9v"}"#);
+    let text = response
         .next()
         .expect("response should have a body")
         .to_string();
-    assert_eq!(answer.code, "503", "{text}");
+    assert_eq!(response.code, "503", "{text}");
     assert!(
         text.contains("a witness and has no data: try another"),
         "{text}"
@@ -308,8 +310,8 @@ fn witness_redirects_clients_to_other_members() {
 
 #[test]
 fn denied_keep_alive_has_an_error_status() {
-    let server = Server::ours_with(&["--bcrypt-cost=4"]);
-    timeouts::block_on(server.serves());
+    let server = Server::single_with(&["--bcrypt-cost=4"]);
+    timeouts::block_on(server.wait_until_serving());
     let guest = r#"{"name":"guest","password":"secret"}"#;
     for (path, body) in [
         ("/v3/lease/grant", r#"{"ID":7,"TTL":600}"#),
@@ -324,10 +326,10 @@ fn denied_keep_alive_has_an_error_status() {
     ] {
         assert_eq!(post(&server, path, body).code, "200", "{path}");
     }
-    let answer = post(&server, "/v3/auth/authenticate", guest)
+    let response = post(&server, "/v3/auth/authenticate", guest)
         .next()
         .unwrap();
-    let header = format!("Authorization: {}\r\n", answer["token"].as_str().unwrap());
+    let header = format!("Authorization: {}\r\n", response["token"].as_str().unwrap());
     let denied = post_with(&header, &server, "/v3/lease/keepalive", r#"{"ID":7}"#);
     assert_eq!(denied.code, "403");
 }

@@ -14,7 +14,7 @@ use littleraft_test_support::until;
 
 use crate::common::tmpfs::Disk;
 use crate::common::{Server, TWO_AND_A_WITNESS, http};
-use crate::ctl::{ctl, members, soon};
+use crate::ctl::{ctl, members, retry};
 
 const VALUE: &str = "a value that is found in the files";
 const WAITING: &str = "cannot enter a cluster yet";
@@ -22,11 +22,11 @@ const REPAIRED: &str = "repair finished after";
 
 /// Starts three servers, writes a key, and waits until each server has written its member file.
 fn three(flags: &[&str]) -> Vec<Server> {
-    let three = Server::three_with_elections(flags);
-    soon(&three[0].client_url, &["put", "key", VALUE]);
+    let servers = Server::three_with_elections(flags);
+    retry(&servers[0].client_url, &["put", "key", VALUE]);
     let has_mark = |server: &Server| data(server).with_extension("member").exists();
-    until("all member files", || three.iter().all(has_mark));
-    three
+    until("all member files", || servers.iter().all(has_mark));
+    servers
 }
 
 fn data(server: &Server) -> PathBuf {
@@ -40,58 +40,58 @@ fn wipe(server: &mut Server) {
 
 /// Corrupts every occurrence of `VALUE` in a file. Returns `true` if the file contained at least
 /// one occurrence.
-fn rot(path: &Path) -> bool {
+fn corrupt(path: &Path) -> bool {
     let bytes = fs::read(path).expect("path should exist");
     let file = fs::File::options()
         .write(true)
         .open(path)
         .expect("file should open");
-    let places = bytes.windows(VALUE.len()).enumerate();
-    let places: Vec<_> = places
+    let offsets = bytes.windows(VALUE.len()).enumerate();
+    let offsets: Vec<_> = offsets
         .filter(|(_, window)| *window == VALUE.as_bytes())
         .collect();
-    for (at, _) in &places {
+    for (at, _) in &offsets {
         file.write_all_at(b"A", *at as u64)
             .expect("write should succeed");
     }
-    !places.is_empty()
+    !offsets.is_empty()
 }
 
 fn await_repaired(server: &Server) {
     until("the repair to finish", || {
         server.logged().contains(REPAIRED)
     });
-    let value = soon(&server.client_url, &["get", "key", "--print-value-only"]);
+    let value = retry(&server.client_url, &["get", "key", "--print-value-only"]);
     assert_eq!(value.trim(), VALUE);
 }
 
 #[test]
 fn corrupt_store_is_repaired() {
-    let mut three = three(&[]);
-    soon(&three[2].client_url, &["get", "key"]);
-    three[2].stop();
-    assert!(rot(&data(&three[2]).join("state/store.redb")));
-    three[2].restart();
-    await_repaired(&three[2]);
-    let metrics = http(three[2].address(), "/metrics");
+    let mut servers = three(&[]);
+    retry(&servers[2].client_url, &["get", "key"]);
+    servers[2].stop();
+    assert!(corrupt(&data(&servers[2]).join("state/store.redb")));
+    servers[2].restart();
+    await_repaired(&servers[2]);
+    let metrics = http(servers[2].address(), "/metrics");
     assert!(metrics.contains("little_raft_is_repairing 0"), "{metrics}");
     assert!(!metrics.contains("last_repair_timestamp_seconds 0\n"));
-    three[0].kill();
-    soon(&three[2].client_url, &["put", "its vote", "counts"]);
+    servers[0].kill();
+    retry(&servers[2].client_url, &["put", "its vote", "counts"]);
 }
 
 /// Writes keys until the earliest entries have been compacted from the logs. The servers are
 /// restarted after each round, because a server persists its store when it stops.
-fn shorten_logs(three: &mut [Server]) {
+fn shorten_logs(servers: &mut [Server]) {
     for round in 0..2 {
         for number in 0..5 {
-            soon(
-                &three[0].client_url,
+            retry(
+                &servers[0].client_url,
                 &["put", &format!("{round}/{number}"), "x"],
             );
         }
-        for server in three.iter_mut() {
-            soon(&server.client_url, &["get", "key"]);
+        for server in servers.iter_mut() {
+            retry(&server.client_url, &["get", "key"]);
             server.stop();
             server.restart();
         }
@@ -100,24 +100,24 @@ fn shorten_logs(three: &mut [Server]) {
 
 #[test]
 fn member_with_a_lost_store_is_repaired_once_a_majority_is_up() {
-    let mut three = three(&["--snapshot-count=1"]);
-    shorten_logs(&mut three);
-    three[0].kill();
-    soon(&three[2].client_url, &["put", "newest", "x"]);
-    three[2].stop();
-    fs::remove_file(data(&three[2]).join("state/store.redb")).expect("path should exist");
-    three[2].restart();
+    let mut servers = three(&["--snapshot-count=1"]);
+    shorten_logs(&mut servers);
+    servers[0].kill();
+    retry(&servers[2].client_url, &["put", "newest", "x"]);
+    servers[2].stop();
+    fs::remove_file(data(&servers[2]).join("state/store.redb")).expect("path should exist");
+    servers[2].restart();
     until("the remedy to be logged", || {
-        three[2]
+        servers[2]
             .logged()
             .contains("run `recover` on a healthy member")
     });
-    assert!(data(&three[2]).join("manifest").exists());
+    assert!(data(&servers[2]).join("manifest").exists());
 
-    three[0].restart();
-    await_repaired(&three[2]);
+    servers[0].restart();
+    await_repaired(&servers[2]);
     assert_eq!(
-        soon(&three[2].client_url, &["get", "newest"]),
+        retry(&servers[2].client_url, &["get", "newest"]),
         "newest\nx\n"
     );
 }
@@ -126,11 +126,11 @@ fn member_with_a_lost_store_is_repaired_once_a_majority_is_up() {
 /// problem.
 #[test]
 fn member_with_a_diverged_store_stops_until_it_is_wiped() {
-    let mut three = three(&[]);
-    soon(&three[2].client_url, &["get", "key"]);
-    three[2].stop();
+    let mut servers = three(&[]);
+    retry(&servers[2].client_url, &["get", "key"]);
+    servers[2].stop();
     let mut store =
-        Store::open(&data(&three[2]).join("state/store.redb")).expect("store should open");
+        Store::open(&data(&servers[2]).join("state/store.redb")).expect("store should open");
     let (position, library) = store.last_persisted();
     let put = encode(Kind::Put(PutRequest {
         key: "key".into(),
@@ -143,22 +143,26 @@ fn member_with_a_diverged_store_stops_until_it_is_wiped() {
         .expect("commit should succeed");
     drop(store);
 
-    three[2].restart();
+    servers[2].restart();
     // An unchanged state is not compared again.
-    soon(&three[0].client_url, &["put", "later", "x"]);
+    retry(&servers[0].client_url, &["put", "later", "x"]);
     for message in ["directory and state aside", "to start it anyway"] {
-        until("the server to exit", || three[2].exit_status().is_some());
+        until("the server to exit", || servers[2].exit_status().is_some());
         assert_eq!(
-            three[2].exit_status().and_then(|status| status.code()),
+            servers[2].exit_status().and_then(|status| status.code()),
             Some(3)
         );
-        assert!(three[2].logged().contains(message), "{}", three[2].logged());
-        assert!(data(&three[2]).join("state/store.redb").exists());
-        three[2].restart();
+        assert!(
+            servers[2].logged().contains(message),
+            "{}",
+            servers[2].logged()
+        );
+        assert!(data(&servers[2]).join("state/store.redb").exists());
+        servers[2].restart();
     }
-    wipe(&mut three[2]);
-    three[2].restart();
-    await_repaired(&three[2]);
+    wipe(&mut servers[2]);
+    servers[2].restart();
+    await_repaired(&servers[2]);
 }
 
 /// Moves a stopped server's data onto a separate file system.
@@ -182,9 +186,9 @@ fn unmounted_volume_is_not_treated_as_wiped() {
 #[cfg(target_os = "linux")]
 #[test]
 fn unmounted_volume_of_a_sole_member_is_not_treated_as_wiped() {
-    let mut sole = Server::ours();
-    soon(&sole.client_url, &["put", "key", "value"]);
-    check_unmounted_volume(&mut sole);
+    let mut server = Server::single();
+    retry(&server.client_url, &["put", "key", "value"]);
+    check_unmounted_volume(&mut server);
 }
 
 #[cfg(target_os = "linux")]
@@ -211,61 +215,63 @@ fn check_unmounted_volume(server: &mut Server) {
 #[cfg(target_os = "linux")]
 #[test]
 fn old_data_is_deleted_early_on_a_small_disk_once_admitted() {
-    let mut three = three(&[]);
-    soon(&three[2].client_url, &["get", "key"]);
-    three[2].stop();
-    let Some(_disk) = mount(&three[2], "size=1g") else {
+    let mut servers = three(&[]);
+    retry(&servers[2].client_url, &["get", "key"]);
+    servers[2].stop();
+    let Some(_disk) = mount(&servers[2], "size=1g") else {
         return;
     };
-    let large = data(&three[2]).join("state/large");
+    let large = data(&servers[2]).join("state/large");
     let extended = fs::File::create(&large).and_then(|file| file.set_len(2 << 30));
     extended.expect("sparse file should be created");
-    assert!(rot(&data(&three[2]).join("state/store.redb")));
-    three[1].kill();
-    three[2].restart();
-    until("the repair to wait", || three[2].logged().contains(WAITING));
+    assert!(corrupt(&data(&servers[2]).join("state/store.redb")));
+    servers[1].kill();
+    servers[2].restart();
+    until("the repair to wait", || {
+        servers[2].logged().contains(WAITING)
+    });
     assert!(large.exists());
-    three[1].restart();
-    await_repaired(&three[2]);
-    assert!(three[2].logged().contains("has no room for two copies"));
-    three[2].kill();
+    servers[1].restart();
+    await_repaired(&servers[2]);
+    assert!(servers[2].logged().contains("has no room for two copies"));
+    servers[2].kill();
 }
 
 #[test]
 fn wiped_member_needs_no_initial_flags() {
-    let mut three = three(&[]);
-    wipe(&mut three[2]);
-    three[2].drop_flag("--initial-cluster");
-    three[2].drop_flag("--initial-advertise-peer-urls");
-    three[2].restart();
-    await_repaired(&three[2]);
-    assert_eq!(members(&three[2].client_url).len(), 3);
+    let mut servers = three(&[]);
+    wipe(&mut servers[2]);
+    servers[2].drop_flag("--initial-cluster");
+    servers[2].drop_flag("--initial-advertise-peer-urls");
+    servers[2].restart();
+    await_repaired(&servers[2]);
+    assert_eq!(members(&servers[2].client_url).len(), 3);
 }
 
 #[test]
 fn two_wiped_members_wait_but_three_bootstrap_again() {
-    let mut three = three(&[]);
-    three[2].kill();
-    for server in &mut three[..2] {
+    let mut servers = three(&[]);
+    servers[2].kill();
+    for server in &mut servers[..2] {
         wipe(server);
         server.restart();
     }
-    for server in &three[..2] {
+    for server in &servers[..2] {
         until("the member to wait", || {
             server
                 .logged()
                 .contains("to bootstrap a new, empty cluster")
         });
     }
-    let both = format!("{},{}", three[0].client_url, three[1].client_url);
+    let both = format!("{},{}", servers[0].client_url, servers[1].client_url);
     let put = ["--command-timeout=2s", "put", "new", "x"];
     let put = ctl(&[&["--endpoints", &both][..], &put].concat());
     assert!(!put.status.success(), "two wiped members accepted a write");
 
-    fs::remove_dir_all(data(&three[2])).expect("path should exist");
-    three[2].restart();
-    soon(&both, &["put", "new", "x"]);
-    assert_eq!(soon(&both, &["get", "key"]), "");
+    fs::remove_dir_all(data(&servers[2])).expect("path should exist");
+    servers[2].restart();
+    retry(&both, &["put", "new", "x"]);
+    assert_eq!(retry(&both, &["get", "key"]), "");
 }
 
 /// Only the replaced member has the newest entry. To be elected, it needs the vote of another
@@ -275,13 +281,13 @@ fn two_wiped_members_wait_but_three_bootstrap_again() {
 fn replaced_member_gets_vote_from_member_that_was_offline() {
     let mut five = Server::cluster_with_elections(&[&[][..]; 5]);
     let first = five[0].client_url.clone();
-    soon(&first, &["put", "key", VALUE]);
+    retry(&first, &["put", "key", VALUE]);
     for server in &five {
         until("the member file", || {
             data(server).with_extension("member").exists()
         });
     }
-    soon(&five[4].client_url, &["get", "key"]);
+    retry(&five[4].client_url, &["get", "key"]);
     five[4].stop();
 
     let peer = five[1].flag("--listen-peer-urls");
@@ -291,32 +297,35 @@ fn replaced_member_gets_vote_from_member_that_was_offline() {
         .find(|row| row.contains(&peer))
         .and_then(|row| row.split(", ").next());
     wipe(&mut five[1]);
-    soon(
+    retry(
         &first,
         &["member", "remove", id.expect("member should be listed")],
     );
-    soon(&first, &["member", "add", "m1", "--peer-urls", &peer]);
+    retry(&first, &["member", "add", "m1", "--peer-urls", &peer]);
     five[1].set_flag("--initial-cluster-state", "existing");
     five[1].restart();
     until("the member to become a voter", || five[1].is_ready());
 
     five[3].stop();
-    soon(&five[1].client_url, &["put", "newest", "x"]);
+    retry(&five[1].client_url, &["put", "newest", "x"]);
     five[0].kill();
     five[2].kill();
     five[3].restart();
     five[4].restart();
-    assert_eq!(soon(&five[4].client_url, &["get", "newest"]), "newest\nx\n");
+    assert_eq!(
+        retry(&five[4].client_url, &["get", "newest"]),
+        "newest\nx\n"
+    );
 }
 
 #[test]
 fn member_with_a_truncated_log_does_not_vote() {
-    let mut three = three(&[]);
-    three[0].kill();
-    soon(&three[2].client_url, &["put", "newest", "acknowledged"]);
-    three[1].kill();
-    three[2].kill();
-    let segment = data(&three[2]).join("0000000000000001.wal");
+    let mut servers = three(&[]);
+    servers[0].kill();
+    retry(&servers[2].client_url, &["put", "newest", "acknowledged"]);
+    servers[1].kill();
+    servers[2].kill();
+    let segment = data(&servers[2]).join("0000000000000001.wal");
     let bytes = fs::read(&segment).expect("reads");
     let at = bytes
         .windows(12)
@@ -327,15 +336,15 @@ fn member_with_a_truncated_log_does_not_vote() {
     )
     .expect("truncates");
 
-    three[0].restart();
-    three[2].restart();
+    servers[0].restart();
+    servers[2].restart();
     until("the truncation to be reported", || {
-        three[2].logged().contains("truncated")
+        servers[2].logged().contains("truncated")
     });
-    three[1].restart();
-    await_repaired(&three[2]);
-    let newest = soon(
-        &three[0].client_url,
+    servers[1].restart();
+    await_repaired(&servers[2]);
+    let newest = retry(
+        &servers[0].client_url,
         &["get", "newest", "--print-value-only"],
     );
     assert_eq!(newest.trim(), "acknowledged");
@@ -343,32 +352,32 @@ fn member_with_a_truncated_log_does_not_vote() {
 
 #[test]
 fn running_member_heals_after_its_directory_is_removed() {
-    let mut three = three(&[]);
-    let directory = data(&three[2]);
+    let mut servers = three(&[]);
+    let directory = data(&servers[2]);
     fs::rename(&directory, directory.with_extension("old")).expect("renames");
-    await_repaired(&three[2]);
-    three[0].kill();
-    soon(&three[2].client_url, &["put", "its vote", "counts"]);
+    await_repaired(&servers[2]);
+    servers[0].kill();
+    retry(&servers[2].client_url, &["put", "its vote", "counts"]);
 }
 
 #[test]
 fn running_member_heals_after_its_store_is_deleted() {
-    let three = three(&[]);
-    fs::remove_file(data(&three[2]).join("state/store.redb")).expect("deletes");
-    await_repaired(&three[2]);
-    assert!(data(&three[2]).join("state/store.redb").exists());
+    let servers = three(&[]);
+    fs::remove_file(data(&servers[2]).join("state/store.redb")).expect("deletes");
+    await_repaired(&servers[2]);
+    assert!(data(&servers[2]).join("state/store.redb").exists());
 }
 
 #[test]
 fn running_witness_heals_after_its_directory_is_removed() {
-    let three = Server::cluster_with_elections(TWO_AND_A_WITNESS);
-    soon(&three[0].client_url, &["put", "key", VALUE]);
-    let directory = data(&three[2]);
+    let servers = Server::cluster_with_elections(TWO_AND_A_WITNESS);
+    retry(&servers[0].client_url, &["put", "key", VALUE]);
+    let directory = data(&servers[2]);
     until("its member file", || {
         directory.with_extension("member").exists()
     });
     fs::rename(&directory, directory.with_extension("old")).expect("renames");
-    until("the repair", || three[2].logged().contains(REPAIRED));
+    until("the repair", || servers[2].logged().contains(REPAIRED));
     until("the directory to be claimed", || {
         directory.join("witness").exists()
     });
@@ -376,14 +385,14 @@ fn running_witness_heals_after_its_directory_is_removed() {
 
 #[test]
 fn unrepairable_corruption_exits_with_code_3() {
-    let mut three = three(&["--repairs-per-day=0"]);
-    fs::remove_file(data(&three[2]).join("state/store.redb")).expect("deletes");
-    until("the server to exit", || three[2].exit_status().is_some());
+    let mut servers = three(&["--repairs-per-day=0"]);
+    fs::remove_file(data(&servers[2]).join("state/store.redb")).expect("deletes");
+    until("the server to exit", || servers[2].exit_status().is_some());
     assert_eq!(
-        three[2].exit_status().and_then(|status| status.code()),
+        servers[2].exit_status().and_then(|status| status.code()),
         Some(3)
     );
-    let log = three[2].logged();
+    let log = servers[2].logged();
     assert!(log.contains("cannot repair this member"), "{log}");
     let last = log.lines().last().expect("log should not be empty");
     assert!(
@@ -394,13 +403,13 @@ fn unrepairable_corruption_exits_with_code_3() {
 
 #[test]
 fn signal_interrupts_a_repair() {
-    let mut three = three(&[]);
-    soon(&three[2].client_url, &["get", "key"]);
-    three[0].kill();
-    three[1].kill();
-    fs::remove_file(data(&three[2]).join("state/store.redb")).expect("deletes");
-    until("the repair", || three[2].logged().contains(WAITING));
-    assert!(http(three[2].address(), "/livez").contains("ok"));
-    assert_eq!(three[2].stop().code(), Some(3));
-    assert!(!three[2].logged().contains("cannot repair this member"));
+    let mut servers = three(&[]);
+    retry(&servers[2].client_url, &["get", "key"]);
+    servers[0].kill();
+    servers[1].kill();
+    fs::remove_file(data(&servers[2]).join("state/store.redb")).expect("deletes");
+    until("the repair", || servers[2].logged().contains(WAITING));
+    assert!(http(servers[2].address(), "/livez").contains("ok"));
+    assert_eq!(servers[2].stop().code(), Some(3));
+    assert!(!servers[2].logged().contains("cannot repair this member"));
 }

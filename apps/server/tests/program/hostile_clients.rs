@@ -23,7 +23,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::common::hostile::*;
-use crate::common::timeouts::{BOUND, block_on};
+use crate::common::timeouts::{TEST_TIMEOUT, block_on};
 use crate::common::{Server, TIMEOUT, free_port, http, temp_dir, when_available};
 
 /// Returns the number of the server's threads (`task`) or open files (`fd`).
@@ -48,7 +48,7 @@ async fn with_users(server: &Server) -> Channel {
 
 #[test]
 fn wrong_passwords_use_few_threads_and_do_not_block_logins() {
-    let server = Server::ours_with_long_timeout(&[]);
+    let server = Server::single_with_long_timeout(&[]);
     block_on(async {
         with_users(&server).await;
         let hostile = server.channel().await;
@@ -69,7 +69,7 @@ fn wrong_passwords_use_few_threads_and_do_not_block_logins() {
             Code::InvalidArgument
         );
 
-        log_in(&server.channel().await, "root").await;
+        authenticate(&server.channel().await, "root").await;
         let cores = std::thread::available_parallelism().expect("core count should be available");
         assert!(count(&server, "task") <= threads + cores.get() + 2);
         // Checking all guesses would take a minute.
@@ -80,7 +80,7 @@ fn wrong_passwords_use_few_threads_and_do_not_block_logins() {
 #[test]
 fn unfinished_messages_use_bounded_memory() {
     const CALLS: usize = 500;
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let channel = server.channel().await;
         let message = unfinished();
@@ -93,14 +93,14 @@ fn unfinished_messages_use_bounded_memory() {
             let rejected = rejected.expect_err("unfinished message should be rejected");
             assert_eq!(rejected.message(), "etcdserver: too many requests");
         }
-        let taken = (server.memory() - before) >> 20;
-        assert!(taken < 600, "{taken} MiB");
+        let growth = (server.memory() - before) >> 20;
+        assert!(growth < 600, "{growth} MiB");
     });
 }
 
 #[test]
 fn unauthenticated_clients_can_send_only_small_messages() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         with_users(&server).await;
         let channel = server.channel().await;
@@ -129,7 +129,7 @@ fn unauthenticated_clients_can_send_only_small_messages() {
         assert!(status.starts_with("HTTP/1.1 400"), "{status}");
 
         // The first message on a connection may be large if it carries a token.
-        let token = log_in(&server.channel().await, "root").await;
+        let token = authenticate(&server.channel().await, "root").await;
         let put = PutRequest {
             key: "key".into(),
             value: vec![0; 1 << 20].into(),
@@ -142,24 +142,24 @@ fn unauthenticated_clients_can_send_only_small_messages() {
 
 #[test]
 fn unauthenticated_connection_with_many_streams_is_closed() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         with_users(&server).await;
         let channel = server.channel().await;
         let watch = async |_| {
-            let answer = call(channel.clone(), WATCH, "", stream::pending()).await;
-            count_messages(answer?).await
+            let response = call(channel.clone(), WATCH, "", stream::pending()).await;
+            count_messages(response?).await
         };
         let mut watches: FuturesUnordered<_> = (0..2000).map(watch).collect();
-        let ended = watches.next().await.expect("requests should be pending");
-        ended.expect_err("connection should be closed");
+        let result = watches.next().await.expect("requests should be pending");
+        result.expect_err("connection should be closed");
     });
 }
 
 #[test]
 fn unauthenticated_bursts_of_tiny_frames_use_little_memory() {
     const CONNECTIONS: u64 = 10;
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async { drop(with_users(&server).await) });
     let frame = |kind: u8, flags: u8, call: u8, payload: &[u8]| {
         [
@@ -201,17 +201,17 @@ fn unauthenticated_bursts_of_tiny_frames_use_little_memory() {
             );
         }
     }
-    let taken = server.memory().saturating_sub(before) >> 20;
+    let growth = server.memory().saturating_sub(before) >> 20;
     // Each burst would use 25 MiB if it were read all at once.
-    assert!(taken < 12 * CONNECTIONS, "{taken} MiB");
+    assert!(growth < 12 * CONNECTIONS, "{growth} MiB");
 }
 
 #[test]
 fn rejected_handshakes_do_not_flood_the_log() {
-    let folder = temp_dir();
-    let own = Authority::new(folder.path()).issue("server");
+    let dir = temp_dir();
+    let own = Authority::new(dir.path()).issue("server");
     let [certificate, key] = [own.certificate, own.key].map(|path| path.display().to_string());
-    let server = Server::ours_with(&["--cert-file", &certificate, "--key-file", &key]);
+    let server = Server::single_with(&["--cert-file", &certificate, "--key-file", &key]);
     let address = server.client_url.trim_start_matches("https://");
     until("the port", || TcpStream::connect(address).is_ok());
     for _ in 0..200 {
@@ -227,14 +227,14 @@ fn rejected_handshakes_do_not_flood_the_log() {
 
 #[test]
 fn nested_transaction_is_cheap_with_or_without_permission() {
-    let server = Server::ours_with_long_timeout(&[]);
+    let server = Server::single_with_long_timeout(&[]);
     block_on(async {
         let channel = server.channel().await;
         fill(&channel, 5000).await;
         add_users(&channel).await;
         let before = seconds(&server);
         for (user, reason) in [("guest", "permission denied"), ("reader", "too many keys")] {
-            let request = with_token(&log_in(&channel, user).await, nested(36, 2));
+            let request = with_token(&authenticate(&channel, user).await, nested(36, 2));
             let rejected = KvClient::new(channel.clone()).txn(request).await;
             let rejected = rejected.expect_err("transaction should be rejected");
             assert!(rejected.message().contains(reason), "{rejected}");
@@ -247,10 +247,10 @@ fn nested_transaction_is_cheap_with_or_without_permission() {
 
 #[test]
 fn unauthorized_write_never_enters_the_log() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let channel = with_users(&server).await;
-        let token = log_in(&channel, "guest").await;
+        let token = authenticate(&channel, "guest").await;
         let proposals = || {
             let page = http(server.address(), "/metrics");
             let name = "etcd_server_proposals_committed_total ";
@@ -289,14 +289,14 @@ fn unauthorized_write_never_enters_the_log() {
 
 #[test]
 fn unauthenticated_endpoints_reveal_no_keys_or_users() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let channel = with_users(&server).await;
         let put = PutRequest {
             key: "hidden-key".into(),
             ..PutRequest::default()
         };
-        let put = with_token(&log_in(&channel, "root").await, put);
+        let put = with_token(&authenticate(&channel, "root").await, put);
         KvClient::new(channel)
             .put(put)
             .await
@@ -314,7 +314,7 @@ fn unauthenticated_endpoints_reveal_no_keys_or_users() {
 
 #[test]
 fn leases_count_toward_the_quota() {
-    let server = Server::ours_with(&["--quota-backend-bytes", "40000"]);
+    let server = Server::single_with(&["--quota-backend-bytes", "40000"]);
     block_on(async {
         let leases = LeaseClient::new(server.channel().await);
         let grant = async |id| {
@@ -339,7 +339,7 @@ fn leases_count_toward_the_quota() {
 fn retained_values_count_toward_the_quota() {
     const QUOTA_MIB: usize = 8;
     let quota = (QUOTA_MIB << 20).to_string();
-    let server = Server::ours_with_long_timeout(&["--quota-backend-bytes", &quota]);
+    let server = Server::single_with_long_timeout(&["--quota-backend-bytes", &quota]);
     block_on(async {
         let kv = server.kv().await;
         let put = async |bytes| {
@@ -360,32 +360,33 @@ fn retained_values_count_toward_the_quota() {
 
 #[test]
 fn lagging_member_enforces_newly_enabled_authentication() {
-    let three = Server::three();
+    let servers = Server::three();
     block_on(async {
-        let [near, far] = [three[0].channel().await, three[1].channel().await];
-        fill(&near, 1).await;
-        let status = three[0]
+        let [first_channel, second_channel] =
+            [servers[0].channel().await, servers[1].channel().await];
+        fill(&first_channel, 1).await;
+        let status = servers[0]
             .client()
-            .status(BOUND)
+            .status(TEST_TIMEOUT)
             .await
             .expect("server should respond");
-        let leads = status.leader
+        let is_leader = status.leader
             == status
                 .header
                 .expect("response should have a header")
                 .member_id;
         // At least one of the two members is a follower.
-        let (lagging, at_lagging, other) = if leads {
-            (&three[1], far, near)
+        let (lagging, lagging_channel, other) = if is_leader {
+            (&servers[1], second_channel, first_channel)
         } else {
-            (&three[0], near, far)
+            (&servers[0], first_channel, second_channel)
         };
-        fill(&at_lagging, 1).await;
+        fill(&lagging_channel, 1).await;
         lagging.pause();
         fill(&other, 5000).await;
         add_users(&other).await;
 
-        let kv = KvClient::new(at_lagging);
+        let kv = KvClient::new(lagging_channel);
         let compaction = CompactionRequest {
             revision: 2,
             physical: false,
@@ -401,7 +402,7 @@ fn lagging_member_enforces_newly_enabled_authentication() {
 #[test]
 fn dashboard_streams_are_limited_and_use_one_file_each() {
     let page = format!("127.0.0.1:{}", free_port());
-    let server = Server::ours_with(&["--listen-dashboard-urls", &format!("http://{page}")]);
+    let server = Server::single_with(&["--listen-dashboard-urls", &format!("http://{page}")]);
     block_on(async { fill(&server.channel().await, 1).await });
     let open = |_| {
         let mut stream = TcpStream::connect(&page).expect("server should accept connections");
@@ -423,14 +424,14 @@ fn dashboard_streams_are_limited_and_use_one_file_each() {
 /// jetcd cancels its watch, closes the request stream, and waits for the response stream to end.
 #[test]
 fn watch_stream_ends_after_last_request_and_last_watch() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let requests = stream::iter(watch_and_cancel());
-        let answer = call(server.channel().await, WATCH, "", requests).await;
-        let answers = count_messages(answer.expect("stream should open"));
-        let answers = timeout(TIMEOUT, answers).await;
+        let response = call(server.channel().await, WATCH, "", requests).await;
+        let responses = count_messages(response.expect("stream should open"));
+        let responses = timeout(TIMEOUT, responses).await;
         assert_eq!(
-            answers
+            responses
                 .expect("stream should end in time")
                 .expect("stream should end cleanly"),
             2
@@ -441,7 +442,7 @@ fn watch_stream_ends_after_last_request_and_last_watch() {
 #[test]
 fn client_with_backlog_of_small_messages_gets_all_responses() {
     const MESSAGES: usize = 60_000;
-    let server = Server::ours_with_long_timeout(&[]);
+    let server = Server::single_with_long_timeout(&[]);
     block_on(async {
         server.channel().await;
         let endpoint =
@@ -458,15 +459,15 @@ fn client_with_backlog_of_small_messages_gets_all_responses() {
             let renewals = stream::repeat(framed(&LeaseKeepAliveRequest { id: 1 }));
             let end = stream::once(async { drop(sent) }).filter_map(async |()| None);
             let renewals = renewals.take(MESSAGES).chain(end);
-            let answer = call(channel.clone(), KEEP_ALIVE, "", renewals).await;
+            let response = call(channel.clone(), KEEP_ALIVE, "", renewals).await;
             are_sent.await.expect_err("sender should only be dropped");
-            answer
+            response
         };
         // Responses on the second stream are blocked until the client has read the responses on the
         // first stream.
-        for answer in join_all((0..2).map(renew)).await {
-            let answers = count_messages(answer.expect("stream should open")).await;
-            assert_eq!(answers.expect("stream should not be truncated"), MESSAGES);
+        for response in join_all((0..2).map(renew)).await {
+            let responses = count_messages(response.expect("stream should open")).await;
+            assert_eq!(responses.expect("stream should not be truncated"), MESSAGES);
         }
     });
 }

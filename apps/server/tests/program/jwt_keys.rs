@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::accounts::{Accounts, ROOT};
 use crate::common::{Server, free_url, temp_dir};
-use crate::ctl::{ctl, soon};
+use crate::ctl::{ctl, retry};
 use crate::transcript::CHEAP_PASSWORDS;
 
 /// Runs `openssl` in `dir`, and returns whether it succeeded.
@@ -32,9 +32,9 @@ fn check_key(generate: &str, method: &str, other_method: &str) {
     let flag = |method| format!("--auth-token=jwt,sign-method={method},priv-key={dir}/private");
     for public in [String::new(), format!(",pub-key={dir}/public")] {
         let valid = flag(method) + &public;
-        let server = Server::ours_with(&[&CHEAP_PASSWORDS[..], &[&valid]].concat());
+        let server = Server::single_with(&[&CHEAP_PASSWORDS[..], &[&valid]].concat());
         Accounts::at(&server.client_url).enable_with_root();
-        soon(&server.client_url, &[ROOT, "put", "key", "value"]);
+        retry(&server.client_url, &[ROOT, "put", "key", "value"]);
 
         let output = ctl(&[
             "serve",

@@ -4,9 +4,9 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
-use crate::common::timeouts::{BOUND, ended};
+use crate::common::timeouts::{TEST_TIMEOUT, wait_with_timeout};
 use crate::common::{PROGRAM, Server};
-use crate::ctl::{after, soon, text};
+use crate::ctl::{after, retry, text};
 
 /// A command running in the background, which is killed on drop.
 struct Running {
@@ -35,14 +35,14 @@ impl Running {
     }
 
     fn line(&mut self) -> String {
-        let line = self.printed.recv_timeout(BOUND);
+        let line = self.printed.recv_timeout(TEST_TIMEOUT);
         line.expect("command should print a line")
     }
 
     /// Waits for the command to exit, and returns its exit code and standard error.
     fn end(mut self) -> (Option<i32>, String) {
         let process = self.process.take().expect("process should be running");
-        let output = ended(process, BOUND);
+        let output = wait_with_timeout(process, TEST_TIMEOUT);
         (output.status.code(), text(&output.stderr))
     }
 }
@@ -64,21 +64,21 @@ fn keep_alive_survives_server_failure() {
         .map(|server| server.client_url.as_str())
         .collect();
     let all = urls.join(",");
-    let granted = soon(&all, &["lease", "grant", "15"]);
+    let granted = retry(&all, &["lease", "grant", "15"]);
     let id = after(&granted, "lease ")
         .split(' ')
         .next()
         .expect("output should contain an ID");
-    let mut keeper = Running::start(&all, &["lease", "keep-alive", id]);
-    let kept = format!("lease {id} keepalived with TTL(15)");
-    assert_eq!(keeper.line(), kept);
+    let mut command = Running::start(&all, &["lease", "keep-alive", id]);
+    let renewed = format!("lease {id} keepalived with TTL(15)");
+    assert_eq!(command.line(), renewed);
     servers[0].kill();
     for _ in 0..2 {
-        assert_eq!(keeper.line(), kept);
+        assert_eq!(command.line(), renewed);
     }
-    soon(&all, &["lease", "revoke", id]);
+    retry(&all, &["lease", "revoke", id]);
     // Another renewal may have preceded the revocation.
-    let last = std::iter::repeat_with(|| keeper.line()).find(|line| *line != kept);
+    let last = std::iter::repeat_with(|| command.line()).find(|line| *line != renewed);
     assert_eq!(last, Some(format!("lease {id} expired or revoked.")));
-    assert_eq!(keeper.end(), (Some(0), String::new()));
+    assert_eq!(command.end(), (Some(0), String::new()));
 }

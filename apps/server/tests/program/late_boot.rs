@@ -9,9 +9,9 @@ use littleraft_api::etcdserverpb::PutRequest;
 use littleraft_test_support::until;
 use tonic::Code;
 
-use crate::common::timeouts::{BOUND, block_on};
+use crate::common::timeouts::{TEST_TIMEOUT, block_on};
 use crate::common::{Server, TWO_AND_A_WITNESS, http, temp_dir};
-use crate::ctl::{soon, text};
+use crate::ctl::{retry, text};
 
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(100);
 const WAITING: &str = "waiting for peers: no member has replied";
@@ -28,39 +28,39 @@ fn await_member_files(servers: &[Server]) {
 /// Returns three stopped servers whose logs no longer start at the first entry.
 fn stopped_with_compacted_logs() -> Vec<Server> {
     let election = format!("--election-timeout={}", ELECTION_TIMEOUT.as_millis());
-    let mut three =
+    let mut servers =
         Server::three_with_elections(&["--snapshot-count=1", "--heartbeat-interval=10", &election]);
-    await_member_files(&three);
+    await_member_files(&servers);
     // A server persists its store when it stops, and compacts its log only up to that point.
     for round in 0..3 {
         if round > 0 {
-            three.iter_mut().for_each(Server::restart);
+            servers.iter_mut().for_each(Server::restart);
         }
         for _ in 0..5 {
-            soon(&three[0].client_url, &["put", "key", "value"]);
+            retry(&servers[0].client_url, &["put", "key", "value"]);
         }
-        for server in &three {
-            soon(&server.client_url, &["get", "key"]);
+        for server in &servers {
+            retry(&server.client_url, &["get", "key"]);
         }
-        for server in &mut three {
+        for server in &mut servers {
             server.stop();
         }
     }
-    three
+    servers
 }
 
 #[test]
 fn member_without_a_store_waits_for_its_peers() {
-    let mut three = stopped_with_compacted_logs();
-    fs::remove_file(data(&three[1]).join("state/store.redb")).expect("store should exist");
+    let mut servers = stopped_with_compacted_logs();
+    fs::remove_file(data(&servers[1]).join("state/store.redb")).expect("store should exist");
     let dir = temp_dir();
     let socket = dir.path().join("notify");
     let systemd = UnixDatagram::bind(&socket).expect("socket should be bound");
     systemd
-        .set_read_timeout(Some(BOUND))
+        .set_read_timeout(Some(TEST_TIMEOUT))
         .expect("timeout should be set");
     let log = fs::File::create(dir.path().join("log")).expect("log should be created");
-    three[1].start_with(|command| command.env("NOTIFY_SOCKET", socket).stderr(log));
+    servers[1].start_with(|command| command.env("NOTIFY_SOCKET", socket).stderr(log));
     until("readiness", || {
         let mut message = [0; 100];
         let length = systemd
@@ -71,13 +71,13 @@ fn member_without_a_store_waits_for_its_peers() {
     // A server blocks if its notifications are not read.
     drop(systemd);
 
-    let waiting = &three[1];
+    let waiting = &servers[1];
     let put = block_on(async { waiting.kv().await.put(PutRequest::default()).await });
     let status = put.expect_err("request should be rejected");
     assert_eq!(status.code(), Code::Unavailable);
     assert!(status.message().contains(WAITING), "{status}");
     assert!(http(waiting.address(), "/livez").starts_with("HTTP/1.1 200"));
-    let began = Instant::now();
+    let started_at = Instant::now();
     until("many election timeouts to pass", || {
         for path in ["/health", "/readyz", "/v3/kv/range"] {
             let response = http(waiting.address(), path);
@@ -86,18 +86,18 @@ fn member_without_a_store_waits_for_its_peers() {
                 "{response}"
             );
         }
-        began.elapsed() > 35 * ELECTION_TIMEOUT
+        started_at.elapsed() > 35 * ELECTION_TIMEOUT
     });
 
     for index in [0, 2] {
         // The repair needs a stable leader, which the short timeout prevents on a busy host.
-        three[index].set_flag("--election-timeout", "400");
-        three[index].restart();
+        servers[index].set_flag("--election-timeout", "400");
+        servers[index].restart();
     }
-    let url = &three[1].client_url;
-    soon(url, &["put", "it", "serves"]);
+    let url = &servers[1].client_url;
+    retry(url, &["put", "it", "serves"]);
     assert_eq!(
-        soon(url, &["get", "key", "--print-value-only"]).trim(),
+        retry(url, &["get", "key", "--print-value-only"]).trim(),
         "value"
     );
     let log = fs::read_to_string(dir.path().join("log")).expect("log should be readable");
@@ -109,11 +109,11 @@ fn member_without_a_store_waits_for_its_peers() {
 
 #[test]
 fn witness_with_a_corrupt_log_waits_and_stops_on_a_signal() {
-    let mut three = Server::cluster_with_elections(TWO_AND_A_WITNESS);
-    await_member_files(&three);
-    until("the witness", || three[2].is_ready());
-    three.iter_mut().for_each(Server::kill);
-    let witness = &mut three[2];
+    let mut servers = Server::cluster_with_elections(TWO_AND_A_WITNESS);
+    await_member_files(&servers);
+    until("the witness", || servers[2].is_ready());
+    servers.iter_mut().for_each(Server::kill);
+    let witness = &mut servers[2];
     fs::remove_file(data(witness).join("manifest")).expect("manifest should exist");
     witness.restart();
     until("the repair to wait", || {

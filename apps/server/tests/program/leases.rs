@@ -56,29 +56,29 @@ async fn leases(channel: Channel) -> Vec<String> {
     // A put either detaches the key from its lease or, with `ignore_lease`, leaves the key
     // attached.
     transcript.record("release", kv.put(put("d", 0)).await);
-    let kept = PutRequest {
+    let ignoring_lease = PutRequest {
         ignore_lease: true,
         ..put("b", 0)
     };
-    transcript.record("keep", kv.put(kept).await);
+    transcript.record("keep", kv.put(ignoring_lease).await);
     for (id, keys) in [(7, true), (-9, true), (7, false), (5, true)] {
-        let left = lease.lease_time_to_live(LeaseTimeToLiveRequest { id, keys });
-        let mut left = left.await.expect("request should succeed");
-        let answer = left.get_mut();
+        let remaining = lease.lease_time_to_live(LeaseTimeToLiveRequest { id, keys });
+        let mut remaining = remaining.await.expect("request should succeed");
+        let response = remaining.get_mut();
         // etcd returns the keys in arbitrary order.
-        answer.keys.sort_unstable();
+        response.keys.sort_unstable();
         // Some time has passed since the grant.
-        if (answer.granted_ttl - 30..=answer.granted_ttl).contains(&answer.ttl) {
-            answer.ttl = answer.granted_ttl;
+        if (response.granted_ttl - 30..=response.granted_ttl).contains(&response.ttl) {
+            response.ttl = response.granted_ttl;
         }
-        transcript.record("time to live", Ok(left));
+        transcript.record("time to live", Ok(remaining));
     }
     let requests = [7, 5].map(|id| LeaseKeepAliveRequest { id });
-    let alive = lease.lease_keep_alive(tokio_stream::iter(requests)).await;
-    let mut alive = alive.expect("request should succeed").into_inner();
+    let renewals = lease.lease_keep_alive(tokio_stream::iter(requests)).await;
+    let mut renewals = renewals.expect("request should succeed").into_inner();
     for _ in requests {
-        let answer = alive.message().await.map(Response::new);
-        transcript.record("keep alive", answer);
+        let response = renewals.message().await.map(Response::new);
+        transcript.record("keep alive", response);
     }
     transcript.record("list", lease.lease_leases(LeaseLeasesRequest {}).await);
     for id in [7, 7, 0] {
@@ -90,7 +90,7 @@ async fn leases(channel: Channel) -> Vec<String> {
     let short = LeaseGrantRequest { id: 3, ttl: 5 };
     transcript.record("grant", lease.lease_grant(short).await);
     transcript.record("put", kv.put(put("short", 3)).await);
-    let is_there = async |kv: &mut KvClient<Channel>| {
+    let exists = async |kv: &mut KvClient<Channel>| {
         let keys = kv
             .range(all())
             .await
@@ -98,14 +98,16 @@ async fn leases(channel: Channel) -> Vec<String> {
             .into_inner();
         keys.kvs.iter().any(|kv| kv.key == "short")
     };
-    let gone = eventually_async(async || {
-        (!is_there(&mut kv).await)
+    let expired = eventually_async(async || {
+        (!exists(&mut kv).await)
             .then_some(())
             .ok_or("the key exists")
     });
-    timeout(TIMEOUT, gone).await.expect("lease should expire");
+    timeout(TIMEOUT, expired)
+        .await
+        .expect("lease should expire");
     transcript.record("after its end", kv.range(all()).await);
-    transcript.answers
+    transcript.responses
 }
 
 async fn locks(channel: Channel) -> Vec<String> {
@@ -161,10 +163,10 @@ async fn locks(channel: Channel) -> Vec<String> {
     transcript.record("the second", second.await.expect("task should not panic"));
     transcript.record("unlock", lock.unlock(key("2")).await);
     transcript.record("unlock again", lock.unlock(key("2")).await);
-    let nothing = UnlockRequest::default();
-    transcript.record("unlock nothing", lock.unlock(nothing).await);
+    let empty = UnlockRequest::default();
+    transcript.record("unlock nothing", lock.unlock(empty).await);
     transcript.record("at the end", kv.range(all()).await);
-    transcript.answers
+    transcript.responses
 }
 
 async fn wait_for_keys(kv: &mut KvClient<Channel>, count: i64) {
@@ -210,8 +212,8 @@ async fn elections(channel: Channel) -> Vec<String> {
     transcript.record("leader", election.leader(name()).await);
     let observed = observed.await.expect("task should not panic");
     let mut observed = observed.expect("request should succeed").into_inner();
-    let seen = observed.message().await.map(Response::new);
-    transcript.record("observed", seen);
+    let observation = observed.message().await.map(Response::new);
+    transcript.record("observed", observation);
 
     let second = tokio::spawn({
         let mut election = election.clone();
@@ -223,26 +225,29 @@ async fn elections(channel: Channel) -> Vec<String> {
         value: value.into(),
     };
     transcript.record("proclaim", election.proclaim(proclaim("anna")).await);
-    let seen = observed.message().await.map(Response::new);
-    transcript.record("observed", seen);
+    let observation = observed.message().await.map(Response::new);
+    transcript.record("observed", observation);
     transcript.record("again", election.campaign(campaign(1, "annika")).await);
-    let seen = observed.message().await.map(Response::new);
-    transcript.record("observed", seen);
+    let observation = observed.message().await.map(Response::new);
+    transcript.record("observed", observation);
     let resign = || ResignRequest {
         leader: first.leader.clone(),
     };
     transcript.record("resign", election.resign(resign()).await);
     transcript.record("the second", second.await.expect("task should not panic"));
-    let seen = observed.message().await.map(Response::new);
-    transcript.record("observed", seen);
+    let observation = observed.message().await.map(Response::new);
+    transcript.record("observed", observation);
     transcript.record("resign again", election.resign(resign()).await);
     transcript.record("too late", election.proclaim(proclaim("anne")).await);
-    let nobody = ResignRequest { leader: None };
-    transcript.record("resign as nobody", election.resign(nobody).await);
-    let nobody = ProclaimRequest::default();
-    transcript.record("proclaim as nobody", election.proclaim(nobody).await);
+    let empty = ResignRequest { leader: None };
+    transcript.record("resign without a leader key", election.resign(empty).await);
+    let empty = ProclaimRequest::default();
+    transcript.record(
+        "proclaim without a leader key",
+        election.proclaim(empty).await,
+    );
     transcript.record("at the end", kv.range(all()).await);
-    transcript.answers
+    transcript.responses
 }
 
 #[test]
@@ -263,7 +268,7 @@ fn election_responses_match_etcd() {
 /// Runs a scenario against our server alone, so that it needs no etcd. Checks that the responses
 /// contain the `expected` pairs of a step and a text, in order.
 fn assert_responses(scenario: impl AsyncFn(Channel) -> Vec<String>, expected: &[(&str, &str)]) {
-    let server = Server::ours();
+    let server = Server::single();
     let responses = block_on(async { scenario(server.channel().await).await });
     let mut rest = responses.iter();
     for (step, text) in expected {
@@ -295,18 +300,18 @@ fn observer_receives_each_leader() {
 #[test]
 fn checkpoint_survives_a_restart_until_the_lease_is_renewed() {
     use crate::common::Server;
-    use crate::ctl::{after, soon};
+    use crate::ctl::{after, retry};
 
     let flags = [
         "--feature-gates=LeaseCheckpoint=true",
         "--lease-checkpoint-interval=3",
     ];
-    let mut server = Server::ours_with(&flags);
+    let mut server = Server::single_with(&flags);
     let url = server.client_url.clone();
-    let granted = soon(&url, &["lease", "grant", "600"]);
+    let granted = retry(&url, &["lease", "grant", "600"]);
     let id = &after(&granted, "lease ")[..16];
-    let left = || -> u64 {
-        let text = soon(&url, &["lease", "timetolive", id]);
+    let remaining = || -> u64 {
+        let text = retry(&url, &["lease", "timetolive", id]);
         after(&text, "remaining(")
             .split('s')
             .next()
@@ -314,15 +319,15 @@ fn checkpoint_survives_a_restart_until_the_lease_is_renewed() {
             .parse()
             .unwrap()
     };
-    until("several checkpoints", || left() < 585);
+    until("several checkpoints", || remaining() < 585);
     server.kill();
     server.restart();
     // The last checkpoint may be several seconds old.
-    assert!(left() <= 595);
+    assert!(remaining() <= 595);
     let renewed_at = Instant::now();
-    soon(&url, &["lease", "keep-alive", "--once", id]);
+    retry(&url, &["lease", "keep-alive", "--once", id]);
     server.kill();
     server.restart();
-    assert!(left() + renewed_at.elapsed().as_secs() > 595);
+    assert!(remaining() + renewed_at.elapsed().as_secs() > 595);
     assert!(!server.logged().contains("has no effect"));
 }

@@ -25,7 +25,7 @@ fn memory_kb(server: &Server) -> u64 {
 fn sorting_by_value_does_not_hold_all_values_in_memory() {
     // A transaction may read 64 MiB.
     const MEGABYTES: u64 = 48;
-    let server = Server::ours_with_long_timeout(&[]);
+    let server = Server::single_with_long_timeout(&[]);
     block_on(async {
         let mut kv = server.kv().await;
         for number in 0..MEGABYTES {
@@ -38,8 +38,8 @@ fn sorting_by_value_does_not_hold_all_values_in_memory() {
         let before = memory_kb(&server);
         sort(&server).await;
         sort(&server).await;
-        let taken = (memory_kb(&server) - before) >> 10;
-        println!("{taken} MiB of additional memory");
-        assert!(taken < 4 * MEGABYTES, "{taken} MiB");
+        let growth = (memory_kb(&server) - before) >> 10;
+        println!("{growth} MiB of additional memory");
+        assert!(growth < 4 * MEGABYTES, "{growth} MiB");
     });
 }

@@ -12,10 +12,10 @@ use tonic::Code;
 
 use crate::common::timeouts::block_on;
 use crate::common::{Server, http, temp_dir};
-use crate::ctl::{ctl, soon, text};
+use crate::ctl::{ctl, retry, text};
 
 impl Server {
-    fn page(&self, path: &str) -> String {
+    fn http_get(&self, path: &str) -> String {
         http(self.address(), path)
     }
 }
@@ -24,7 +24,7 @@ impl Server {
 fn server_without_quorum_is_live_but_not_ready() {
     let mut servers = Server::three_with_elections(&[]);
     for server in &servers {
-        soon(&server.client_url, &["get", "key"]);
+        retry(&server.client_url, &["get", "key"]);
     }
     let checks = [
         "[+]data_corruption ok",
@@ -38,18 +38,18 @@ fn server_without_quorum_is_live_but_not_ready() {
         ("/readyz?verbose", checks.join("\n")),
         ("/readyz", "\r\n\r\nok\n".to_owned()),
     ] {
-        until(&end, || servers[0].page(path).ends_with(&end));
+        until(&end, || servers[0].http_get(path).ends_with(&end));
     }
     for verbose in ["verbose", "verbose=true", "exclude=x&verbose=1"] {
-        let lives = servers[0].page(&format!("/livez?{verbose}"));
-        assert!(lives.contains("[+]serializable_read ok\nok\n"), "{lives}");
+        let livez = servers[0].http_get(&format!("/livez?{verbose}"));
+        assert!(livez.contains("[+]serializable_read ok\nok\n"), "{livez}");
     }
 
     let others = servers.split_off(1);
     let one = &servers[0];
     drop(others);
     until("the loss of the leader", || {
-        one.page("/health").contains("RAFT NO LEADER")
+        one.http_get("/health").contains("RAFT NO LEADER")
     });
     block_on(async {
         let mut health = HealthClient::new(one.channel().await);
@@ -73,26 +73,26 @@ fn server_without_quorum_is_live_but_not_ready() {
             Code::NotFound
         );
     });
-    let ready = one.page("/readyz");
+    let ready = one.http_get("/readyz");
     assert!(ready.starts_with("HTTP/1.1 503"), "{ready}");
     assert!(
         ready.contains("[-]linearizable_read failed: etcdserver: "),
         "{ready}"
     );
-    for page in [
+    for path in [
         "/livez",
         "/readyz/serializable_read",
         "/readyz?exclude=linearizable_read&exclude=unknown",
     ] {
-        let page = one.page(page);
-        assert!(page.starts_with("HTTP/1.1 200"), "{page}");
+        let path = one.http_get(path);
+        assert!(path.starts_with("HTTP/1.1 200"), "{path}");
     }
 }
 
 #[test]
 fn health_watch_does_not_delay_shutdown() {
-    let server = Server::ours();
-    soon(&server.client_url, &["get", "key"]);
+    let server = Server::single();
+    retry(&server.client_url, &["get", "key"]);
     block_on(async {
         let mut health = HealthClient::new(server.channel().await);
         let watch = health.watch(HealthCheckRequest::default()).await;
@@ -110,15 +110,15 @@ fn members_have_equal_hashes_at_equal_revisions() {
     let endpoints = servers.iter().map(|server| &server.client_url[..]);
     let endpoints = endpoints.collect::<Vec<_>>().join(",");
     for value in ["1", "2"] {
-        soon(&endpoints, &["put", "key", value]);
+        retry(&endpoints, &["put", "key", value]);
     }
     for server in &servers {
         // The read ensures that this server has applied both writes.
-        soon(&server.client_url, &["get", "key"]);
+        retry(&server.client_url, &["get", "key"]);
     }
     let hashes = |revision: &str| {
-        let shown = soon(&endpoints, &["endpoint", "hashkv", "--rev", revision]);
-        let hashes = shown.lines().filter_map(|line| line.split(", ").nth(1));
+        let output = retry(&endpoints, &["endpoint", "hashkv", "--rev", revision]);
+        let hashes = output.lines().filter_map(|line| line.split(", ").nth(1));
         hashes.map(str::to_owned).collect::<Vec<_>>()
     };
     let older = hashes("2");
@@ -138,15 +138,15 @@ fn members_have_equal_hashes_at_equal_revisions() {
         text(&future.stderr).contains("future revision"),
         "{future:?}"
     );
-    let healthy = soon(&endpoints, &["endpoint", "health"]);
+    let healthy = retry(&endpoints, &["endpoint", "health"]);
     assert_eq!(healthy.matches("is healthy").count(), 3, "{healthy}");
 }
 
 #[test]
 fn auto_compaction_removes_old_revisions() {
-    let server = Server::ours_with(&["--auto-compaction-retention=500ms"]);
+    let server = Server::single_with(&["--auto-compaction-retention=500ms"]);
     for value in ["1", "2", "3"] {
-        soon(&server.client_url, &["put", "key", value]);
+        retry(&server.client_url, &["put", "key", value]);
     }
     block_on(async {
         let mut kv = server.kv().await;
@@ -155,29 +155,29 @@ fn auto_compaction_removes_old_revisions() {
             revision: 2,
             ..RangeRequest::default()
         };
-        while let Ok(answer) = kv.range(first.clone()).await {
-            assert_eq!(answer.into_inner().kvs[0].value, "1");
+        while let Ok(response) = kv.range(first.clone()).await {
+            assert_eq!(response.into_inner().kvs[0].value, "1");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let newest = RangeRequest {
             revision: 0,
             ..first
         };
-        let kept = kv
+        let latest = kv
             .range(newest)
             .await
             .expect("latest revision should be readable")
             .into_inner();
-        assert_eq!(kept.kvs[0].value, "3");
+        assert_eq!(latest.kvs[0].value, "3");
     });
-    let done = soon(&server.client_url, &["defrag"]);
+    let done = retry(&server.client_url, &["defrag"]);
     assert!(done.starts_with("Finished defragmenting"), "{done}");
 }
 
 #[test]
 fn kill_during_defrag_loses_nothing() {
     const KEYS: usize = 20;
-    let mut server = Server::ours();
+    let mut server = Server::single();
     block_on(async {
         let mut kv = server.kv().await;
         for key in 0..KEYS {
@@ -190,7 +190,7 @@ fn kill_during_defrag_loses_nothing() {
         }
     });
     let url = server.client_url.clone();
-    let hash = || soon(&url, &["endpoint", "hashkv"]);
+    let hash = || retry(&url, &["endpoint", "hashkv"]);
     let before = hash();
     for pause in [1, 5, 20, 40, 80, 160] {
         let pending = std::thread::spawn({
@@ -204,22 +204,22 @@ fn kill_during_defrag_loses_nothing() {
         server.restart();
         assert_eq!(hash(), before);
     }
-    soon(&url, &["defrag"]);
+    retry(&url, &["defrag"]);
     assert_eq!(hash(), before);
 }
 
 #[test]
 fn compaction_command_discards_history() {
-    let server = Server::ours();
+    let server = Server::single();
     for value in ["1", "2"] {
-        soon(&server.client_url, &["put", "key", value]);
+        retry(&server.client_url, &["put", "key", value]);
     }
     let run = |args: &[&str]| ctl(&[&["--endpoints", &server.client_url], args].concat());
     assert_eq!(text(&run(&["get", "key", "--rev=2"]).stdout), "key\n1\n");
     let done = run(&["compaction", "3", "--physical"]);
     assert_eq!(text(&done.stdout), "compacted revision 3\n");
-    for late in [&["get", "key", "--rev=2"][..], &["compact", "3"]] {
-        let rejected = run(late);
+    for command in [&["get", "key", "--rev=2"][..], &["compact", "3"]] {
+        let rejected = run(command);
         assert!(
             text(&rejected.stderr).contains("has been compacted"),
             "{rejected:?}"
@@ -229,38 +229,38 @@ fn compaction_command_discards_history() {
 
 #[test]
 fn compaction_does_not_change_revision_hashes() {
-    let server = Server::ours();
+    let server = Server::single();
     for value in ["1", "2", "3"] {
-        soon(&server.client_url, &["put", "key", value]);
+        retry(&server.client_url, &["put", "key", value]);
     }
-    soon(&server.client_url, &["del", "key"]);
+    retry(&server.client_url, &["del", "key"]);
     let hash = |revision: &str| {
-        let shown = soon(
+        let output = retry(
             &server.client_url,
             &["endpoint", "hashkv", "--rev", revision],
         );
-        let hash = shown.trim().split(", ").nth(1);
-        hash.unwrap_or_else(|| panic!("no hash: {shown}"))
+        let hash = output.trim().split(", ").nth(1);
+        hash.unwrap_or_else(|| panic!("no hash: {output}"))
             .to_owned()
     };
     let before = ["3", "4", "5"].map(hash);
-    soon(&server.client_url, &["compact", "3", "--physical"]);
+    retry(&server.client_url, &["compact", "3", "--physical"]);
     assert_eq!(["3", "4", "5"].map(hash), before);
 }
 
 #[test]
 fn alarm_can_be_disarmed_when_smaller_writes_fit() {
-    let server = Server::ours_with(&["--quota-backend-bytes=10000"]);
+    let server = Server::single_with(&["--quota-backend-bytes=10000"]);
     let run = |args: &[&str]| ctl(&[&["--endpoints", &server.client_url], args].concat());
-    soon(&server.client_url, &["put", "key", "small"]);
+    retry(&server.client_url, &["put", "key", "small"]);
     let large = run(&["put", "key", &"x".repeat(20_000)]);
     assert!(text(&large.stderr).contains("space exceeded"), "{large:?}");
     for (command, alarms) in [("list", 1), ("disarm", 1), ("list", 0), ("disarm", 0)] {
-        let shown = text(&run(&["alarm", command]).stdout);
+        let output = text(&run(&["alarm", command]).stdout);
         assert_eq!(
-            shown.matches("alarm:NOSPACE").count(),
+            output.matches("alarm:NOSPACE").count(),
             alarms,
-            "{command}: {shown}"
+            "{command}: {output}"
         );
     }
 }
@@ -268,13 +268,13 @@ fn alarm_can_be_disarmed_when_smaller_writes_fit() {
 /// Operators first free up space and then disarm the alarm.
 #[test]
 fn alarm_can_be_disarmed_after_space_is_freed() {
-    let server = Server::ours_with(&["--quota-backend-bytes=10000"]);
+    let server = Server::single_with(&["--quota-backend-bytes=10000"]);
     let run = |args: &[&str]| ctl(&[&["--endpoints", &server.client_url], args].concat());
-    soon(&server.client_url, &["put", "key", &"x".repeat(6000)]);
+    retry(&server.client_url, &["put", "key", &"x".repeat(6000)]);
     let more = run(&["put", "more", &"x".repeat(6000)]);
     assert!(text(&more.stderr).contains("space exceeded"), "{more:?}");
-    soon(&server.client_url, &["del", "key"]);
-    soon(&server.client_url, &["compact", "3", "--physical"]);
+    retry(&server.client_url, &["del", "key"]);
+    retry(&server.client_url, &["compact", "3", "--physical"]);
     let disarmed = text(&run(&["alarm", "disarm"]).stdout);
     assert!(disarmed.ends_with(" alarm:NOSPACE\n"), "{disarmed}");
     assert_eq!(text(&run(&["alarm", "list"]).stdout), "");
@@ -282,22 +282,22 @@ fn alarm_can_be_disarmed_after_space_is_freed() {
 
 #[test]
 fn unix_socket_is_served_after_restart() {
-    let folder = temp_dir();
-    let url = format!("unix://{}/socket", folder.path().display());
-    let mut server = Server::ours();
+    let dir = temp_dir();
+    let url = format!("unix://{}/socket", dir.path().display());
+    let mut server = Server::single();
     server.kill();
     server.set_flag("--listen-client-urls", &url);
     server.restart();
-    soon(&url, &["put", "key", "x"]);
+    retry(&url, &["put", "key", "x"]);
     server.kill();
     server.restart();
-    assert_eq!(soon(&url, &["get", "key"]), "key\nx\n");
+    assert_eq!(retry(&url, &["get", "key"]), "key\nx\n");
 }
 
 /// Some tools divide by the size.
 #[test]
 fn empty_store_has_nonzero_size() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let mut maintenance = MaintenanceClient::new(server.channel().await);
         let status = maintenance.status(StatusRequest {}).await;

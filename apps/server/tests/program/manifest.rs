@@ -6,7 +6,7 @@ use littleraft_test_support::until;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::common::{Server, free_port, temp_dir};
-use crate::ctl::{ctl, members, soon};
+use crate::ctl::{ctl, members, retry};
 
 const MANIFEST: &str = "../packaging/kubernetes.yaml";
 const PEERS: &str = "little-raft-peers.default.svc";
@@ -43,7 +43,7 @@ impl Network {
             arg
         };
         let args = container_args().into_iter().map(localize).collect();
-        Server::ours_exactly(args, format!("http://{client}"), volume)
+        Server::with_args(args, format!("http://{client}"), volume)
     }
 }
 
@@ -63,7 +63,7 @@ fn manifest_scales_to_five_members() {
     let network = Network::new();
     let mut pods: Vec<Server> = (0..3).map(|ordinal| network.start_pod(ordinal)).collect();
     let first = pods[0].client_url.clone();
-    soon(&first, &["put", "key", "x"]);
+    retry(&first, &["put", "key", "x"]);
     for (ordinal, [_, peer]) in network.0.iter().enumerate().skip(3) {
         let name = format!("little-raft-{ordinal}");
         let url = format!("http://{peer}");
@@ -76,12 +76,12 @@ fn manifest_scales_to_five_members() {
     pods.extend((3..5).map(|ordinal| network.start_pod(ordinal)));
     for pod in &pods[3..] {
         until("five voters", || {
-            assert_eq!(soon(&pod.client_url, &["get", "key"]), "key\nx\n");
+            assert_eq!(retry(&pod.client_url, &["get", "key"]), "key\nx\n");
             let rows = members(&pod.client_url);
             rows.iter().filter(|row| row.ends_with("false")).count() == 5
         });
     }
     pods[0].kill();
     pods[1].kill();
-    soon(&pods[4].client_url, &["put", "the new members", "vote"]);
+    retry(&pods[4].client_url, &["put", "the new members", "vote"]);
 }

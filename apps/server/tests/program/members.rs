@@ -4,7 +4,7 @@ use littleraft_test_support::until;
 use serde_json::Value;
 
 use crate::common::{SHORT_ELECTION, Server, free_port, free_url};
-use crate::ctl::{ctl_at, rejected, soon, text};
+use crate::ctl::{ctl_at, rejected, retry, text};
 
 fn endpoints(servers: &[&Server]) -> String {
     let urls: Vec<&str> = servers
@@ -16,7 +16,7 @@ fn endpoints(servers: &[&Server]) -> String {
 
 /// Returns the columns of `member list`: id, status, name, peer URL, client URL, is learner.
 fn members(endpoints: &str) -> Vec<Vec<String>> {
-    let list = soon(endpoints, &["member", "list"]);
+    let list = retry(endpoints, &["member", "list"]);
     let columns = |line: &str| line.split(", ").map(Into::into).collect();
     list.lines().map(columns).collect()
 }
@@ -37,7 +37,7 @@ fn leader(endpoints: &str) -> Option<String> {
     Some(format!("{leader:x}"))
 }
 
-fn ended(server: &mut Server) -> Option<i32> {
+fn exit_code(server: &mut Server) -> Option<i32> {
     let mut status = None;
     until("the server to exit", || {
         status = server.exit_status();
@@ -49,18 +49,18 @@ fn ended(server: &mut Server) -> Option<i32> {
 #[test]
 fn member_is_added_catches_up_and_is_removed() {
     // A joining server does not need the cluster token.
-    let three = Server::three_with_elections(&["--initial-cluster-token", "own"]);
-    let all = endpoints(&three.iter().collect::<Vec<_>>());
+    let servers = Server::three_with_elections(&["--initial-cluster-token", "own"]);
+    let all = endpoints(&servers.iter().collect::<Vec<_>>());
     for n in 0..20 {
-        soon(&all, &["put", &format!("key{n}"), "x"]);
+        retry(&all, &["put", &format!("key{n}"), "x"]);
     }
     until("all members to publish their URLs", || {
         members(&all).iter().all(|row| row[4].starts_with("http"))
     });
 
     let peer = free_url();
-    let added = soon(&all, &["member", "add", "four", "--peer-urls", &peer]);
-    let cluster = three[0].flag("--initial-cluster");
+    let added = retry(&all, &["member", "add", "four", "--peer-urls", &peer]);
+    let cluster = servers[0].flag("--initial-cluster");
     assert!(added.contains(" added to cluster "), "{added}");
     assert!(added.contains("ETCD_NAME=\"four\""), "{added}");
     assert!(added.contains(&format!("four={peer}")), "{added}");
@@ -75,7 +75,7 @@ fn member_is_added_catches_up_and_is_removed() {
     // A member learns of its removal when its election timeout expires.
     let mut four = Server::joining("four", &peer, &cluster, &SHORT_ELECTION);
     until("the new member to become a voter", || is_voter(&all, &peer));
-    assert_eq!(soon(&four.client_url, &["get", "key7"]), "key7\nx\n");
+    assert_eq!(retry(&four.client_url, &["get", "key7"]), "key7\nx\n");
     let listed = row(&four.client_url, &peer).expect("member should be listed");
     assert_eq!(listed[1..5], ["started", "four", &peer, &four.client_url]);
     assert_eq!(
@@ -93,12 +93,12 @@ fn member_is_added_catches_up_and_is_removed() {
         ctl_at(&four.client_url, &["get", "key7"]).status.success()
     });
 
-    let removed = soon(&all, &["member", "remove", &listed[0]]);
+    let removed = retry(&all, &["member", "remove", &listed[0]]);
     assert!(
         removed.contains(&format!("Member {:>16} removed from cluster", listed[0])),
         "{removed}"
     );
-    assert_eq!(ended(&mut four), Some(0), "{}", four.logged());
+    assert_eq!(exit_code(&mut four), Some(0), "{}", four.logged());
     assert!(
         four.logged()
             .contains("was permanently removed from the cluster"),
@@ -107,39 +107,39 @@ fn member_is_added_catches_up_and_is_removed() {
     );
     assert!(row(&all, &peer).is_none());
     four.restart();
-    assert_eq!(ended(&mut four), Some(0), "{}", four.logged());
+    assert_eq!(exit_code(&mut four), Some(0), "{}", four.logged());
 
     // A server with an empty data directory joins with the old member's address, and therefore gets
     // the old member's ID.
     drop(four);
-    soon(&all, &["member", "add", "again", "--peer-urls", &peer]);
+    retry(&all, &["member", "add", "again", "--peer-urls", &peer]);
     assert_eq!(
         row(&all, &peer).expect("member should be listed")[1],
         "unstarted"
     );
-    let again = Server::joining("again", &peer, &cluster, &[]);
+    let readded = Server::joining("again", &peer, &cluster, &[]);
     until("the new member to become a voter", || is_voter(&all, &peer));
-    assert_eq!(soon(&again.client_url, &["get", "key7"]), "key7\nx\n");
+    assert_eq!(retry(&readded.client_url, &["get", "key7"]), "key7\nx\n");
 }
 
 /// As with etcd, service units often pass the bootstrap flags only on the first start.
 #[test]
 fn member_restarts_without_bootstrap_flags() {
-    let mut three = Server::three_with(&["--initial-cluster-token", "own"]);
-    let all = endpoints(&three[..2].iter().collect::<Vec<_>>());
-    soon(&all, &["put", "key", "x"]);
+    let mut servers = Server::three_with(&["--initial-cluster-token", "own"]);
+    let all = endpoints(&servers[..2].iter().collect::<Vec<_>>());
+    retry(&all, &["put", "key", "x"]);
     until("all members to publish their URLs", || {
         members(&all).iter().all(|row| row[4].starts_with("http"))
     });
     let before = members(&all);
-    let last = &mut three[2];
+    let last = &mut servers[2];
     last.kill();
     for suffix in ["", "-token"] {
         last.drop_flag(&format!("--initial-cluster{suffix}"));
     }
     last.drop_flag("--initial-advertise-peer-urls");
     last.restart();
-    assert_eq!(soon(&last.client_url, &["get", "key"]), "key\nx\n");
+    assert_eq!(retry(&last.client_url, &["get", "key"]), "key\nx\n");
     assert_eq!(members(&last.client_url), before);
 }
 
@@ -147,16 +147,16 @@ fn member_restarts_without_bootstrap_flags() {
 /// it can obtain the leader's address only from the leader itself.
 #[test]
 fn returning_member_follows_leader_added_in_its_absence() {
-    let mut three = Server::three_with_elections(&[]);
-    let all = endpoints(&three[..2].iter().collect::<Vec<_>>());
-    soon(&all, &["put", "key", "x"]);
+    let mut servers = Server::three_with_elections(&[]);
+    let all = endpoints(&servers[..2].iter().collect::<Vec<_>>());
+    retry(&all, &["put", "key", "x"]);
     until("all members to publish their URLs", || {
         members(&all).iter().all(|row| row[4].starts_with("http"))
     });
-    three[2].kill();
+    servers[2].kill();
     let peer = free_url();
-    soon(&all, &["member", "add", "four", "--peer-urls", &peer]);
-    let cluster = three[0].flag("--initial-cluster");
+    retry(&all, &["member", "add", "four", "--peer-urls", &peer]);
+    let cluster = servers[0].flag("--initial-cluster");
     let four = Server::joining("four", &peer, &cluster, &[]);
     until("the new member to become a voter", || is_voter(&all, &peer));
     let id = row(&all, &peer)
@@ -166,37 +166,37 @@ fn returning_member_follows_leader_added_in_its_absence() {
         ctl_at(&all, &["move-leader", &id]);
         leader(&all).as_ref() == Some(&id)
     });
-    soon(&four.client_url, &["put", "key", "y"]);
-    three[2].restart();
-    assert_eq!(soon(&three[2].client_url, &["get", "key"]), "key\ny\n");
+    retry(&four.client_url, &["put", "key", "y"]);
+    servers[2].restart();
+    assert_eq!(retry(&servers[2].client_url, &["get", "key"]), "key\ny\n");
 }
 
 #[test]
 fn initial_member_with_lost_disk_is_replaced_at_same_address() {
-    let mut three = Server::three_with_elections(&[]);
-    let all = endpoints(&three.iter().collect::<Vec<_>>());
-    soon(&all, &["put", "key", "x"]);
-    let peer = three[2].flag("--listen-peer-urls");
+    let mut servers = Server::three_with_elections(&[]);
+    let all = endpoints(&servers.iter().collect::<Vec<_>>());
+    retry(&all, &["put", "key", "x"]);
+    let peer = servers[2].flag("--listen-peer-urls");
     let id = row(&all, &peer)
         .expect("member should be listed")
         .swap_remove(0);
-    three[2].kill();
-    std::fs::remove_dir_all(three[2].flag("--data-dir")).expect("path should exist");
-    soon(&all, &["member", "remove", &id]);
-    soon(&all, &["member", "add", "m2", "--peer-urls", &peer]);
-    three[2].set_flag("--initial-cluster-state", "existing");
-    three[2].restart();
+    servers[2].kill();
+    std::fs::remove_dir_all(servers[2].flag("--data-dir")).expect("path should exist");
+    retry(&all, &["member", "remove", &id]);
+    retry(&all, &["member", "add", "m2", "--peer-urls", &peer]);
+    servers[2].set_flag("--initial-cluster-state", "existing");
+    servers[2].restart();
     until("the new member to become a voter", || is_voter(&all, &peer));
-    assert_eq!(soon(&three[2].client_url, &["get", "key"]), "key\nx\n");
+    assert_eq!(retry(&servers[2].client_url, &["get", "key"]), "key\nx\n");
 }
 
 #[test]
 fn promote_move_leader_and_update_peer_url() {
-    let three = Server::three();
-    let all = endpoints(&three.iter().collect::<Vec<_>>());
-    soon(&all, &["put", "key", "x"]);
+    let members = Server::three();
+    let all = endpoints(&members.iter().collect::<Vec<_>>());
+    retry(&all, &["put", "key", "x"]);
     let peer = free_url();
-    let added = soon(
+    let added = retry(
         &all,
         &["member", "add", "four", "--learner", "--peer-urls", &peer],
     );
@@ -204,37 +204,37 @@ fn promote_move_leader_and_update_peer_url() {
     let id = row(&all, &peer)
         .expect("member should be listed")
         .swap_remove(0);
-    let lags = "etcdserver: can only promote a learner member which is in sync with leader";
-    let output = rejected(&all, &["member", "promote", &id], lags);
+    let not_ready = "etcdserver: can only promote a learner member which is in sync with leader";
+    let output = rejected(&all, &["member", "promote", &id], not_ready);
     assert_eq!(output.status.code(), Some(1));
 
-    let cluster = three[0].flag("--initial-cluster");
+    let cluster = members[0].flag("--initial-cluster");
     let mut four = Server::joining("four", &peer, &cluster, &[]);
-    let promoted = soon(&all, &["member", "promote", &id]);
+    let promoted = retry(&all, &["member", "promote", &id]);
     assert!(
         promoted.contains(&format!("Member {id:>16} promoted in cluster")),
         "{promoted}"
     );
     until("the new member to become a voter", || is_voter(&all, &peer));
 
-    let servers = [&three[0], &three[1], &three[2], &four];
+    let servers = [&members[0], &members[1], &members[2], &four];
     let all = endpoints(&servers);
     let from = leader(&all).expect("cluster should have a leader");
-    let moved = soon(&all, &["move-leader", &id]);
+    let moved = retry(&all, &["move-leader", &id]);
     assert_eq!(
         moved,
         format!("Leadership transferred from {from} to {id}\n")
     );
     assert_eq!(leader(&four.client_url), Some(id.clone()));
     // The leader is now the fourth server, which is not among the endpoints.
-    let others = endpoints(&three.iter().collect::<Vec<_>>());
+    let others = endpoints(&members.iter().collect::<Vec<_>>());
     let reason = "no leader endpoint given at --endpoints";
     rejected(&others, &["move-leader", &from], reason);
 
     // The restart of the leader requires an election.
-    soon(&all, &["timing", "set", "--election=1s"]);
+    retry(&all, &["timing", "set", "--election=1s"]);
     let new_peer = free_url();
-    let updated = soon(&all, &["member", "update", &id, "--peer-urls", &new_peer]);
+    let updated = retry(&all, &["member", "update", &id, "--peer-urls", &new_peer]);
     assert!(
         updated.contains(&format!("Member {id:>16} updated in cluster")),
         "{updated}"
@@ -255,16 +255,16 @@ fn promote_move_leader_and_update_peer_url() {
 
 #[test]
 fn priority_moves_leadership() {
-    let three = Server::three_with_elections(&[]);
-    let all = endpoints(&three.iter().collect::<Vec<_>>());
-    soon(&all, &["put", "key", "x"]);
+    let servers = Server::three_with_elections(&[]);
+    let all = endpoints(&servers.iter().collect::<Vec<_>>());
+    retry(&all, &["put", "key", "x"]);
     let first = leader(&all);
     let mut ids = members(&all).into_iter().map(|row| row[0].clone());
     let id = ids.find(|id| Some(id) != first.as_ref()).unwrap();
-    soon(&all, &["member", "set-priority", &id, "7"]);
+    retry(&all, &["member", "set-priority", &id, "7"]);
     until("the transfer", || leader(&all).as_ref() == Some(&id));
     until("the metric", || {
-        let mut pages = three
+        let mut pages = servers
             .iter()
             .map(|server| crate::common::http(server.address(), "/metrics"));
         pages.any(|page| page.contains("\nlittle_raft_priority 7\n"))
@@ -278,14 +278,14 @@ fn priority_moves_leadership() {
 
 #[test]
 fn timing_change_applies_to_all_members() {
-    let three = Server::three_with_elections(&[]);
-    let all = endpoints(&three.iter().collect::<Vec<_>>());
-    let first = soon(&all, &["timing", "get"]);
+    let servers = Server::three_with_elections(&[]);
+    let all = endpoints(&servers.iter().collect::<Vec<_>>());
+    let first = retry(&all, &["timing", "get"]);
     assert!(
         first.starts_with("heartbeat 50ms, election 1s (from this replica's flags"),
         "{first}"
     );
-    let set = soon(
+    let set = retry(
         &all,
         &[
             "timing",
@@ -297,26 +297,26 @@ fn timing_change_applies_to_all_members() {
         ],
     );
     assert_eq!(set, "heartbeat 60ms, election 900ms (all replicas)\n");
-    let one = soon(&all, &["timing", "set", "--election=1s"]);
+    let one = retry(&all, &["timing", "set", "--election=1s"]);
     assert_eq!(one, "heartbeat 60ms, election 1s (all replicas)\n");
-    for server in &three {
-        let there = soon(&server.client_url, &["timing", "get"]);
-        assert_eq!(there, "heartbeat 60ms, election 1s (all replicas)\n");
+    for server in &servers {
+        let actual = retry(&server.client_url, &["timing", "get"]);
+        assert_eq!(actual, "heartbeat 60ms, election 1s (all replicas)\n");
     }
 }
 
 /// None of these commands changes anything.
 #[test]
 fn invalid_arguments_are_reported() {
-    let server = Server::ours_with(&["--election-timeout=400"]);
+    let server = Server::single_with(&["--election-timeout=400"]);
     let all = endpoints(&[&server]);
-    soon(&all, &["put", "key", "x"]);
+    retry(&all, &["put", "key", "x"]);
     until("the member to publish its URL", || {
         members(&all)[0][4].starts_with("http")
     });
     let own = members(&all)[0][0].clone();
     let peer = server.flag("--listen-peer-urls");
-    let before = (members(&all), soon(&all, &["timing", "get"]));
+    let before = (members(&all), retry(&all, &["timing", "get"]));
     let cases: &[(&[&str], i32, &str)] = &[
         (
             &["member", "remove", "77"],
@@ -424,7 +424,7 @@ fn invalid_arguments_are_reported() {
         assert!(stderr.contains(logged), "{args:?}: {stderr}");
         assert_eq!(rejected.status.code(), Some(*code), "{args:?}: {stderr}");
         assert_eq!(
-            (members(&all), soon(&all, &["timing", "get"])),
+            (members(&all), retry(&all, &["timing", "get"])),
             before,
             "{args:?}"
         );
@@ -435,9 +435,9 @@ fn invalid_arguments_are_reported() {
 /// therefore be removed, but a member that is needed for the quorum cannot.
 #[test]
 fn removal_that_would_lose_quorum_is_rejected() {
-    let mut three = Server::three_with_elections(&[]);
-    let all = endpoints(&[&three[0], &three[1]]);
-    soon(&all, &["put", "key", "x"]);
+    let mut servers = Server::three_with_elections(&[]);
+    let all = endpoints(&[&servers[0], &servers[1]]);
+    retry(&all, &["put", "key", "x"]);
     until("all members to publish their URLs", || {
         members(&all).iter().all(|row| row[4].starts_with("http"))
     });
@@ -446,25 +446,30 @@ fn removal_that_would_lose_quorum_is_rejected() {
             .expect("member should be listed")
             .swap_remove(0)
     };
-    let needed = id(&three[1]);
-    let dead = id(&three[2]);
-    three[2].kill();
-    soon(&all, &["get", "key"]);
+    let needed = id(&servers[1]);
+    let stopped = id(&servers[2]);
+    servers[2].kill();
+    retry(&all, &["get", "key"]);
     let reason = "etcdserver: unhealthy cluster";
     rejected(&all, &["member", "remove", &needed], reason);
-    soon(&all, &["member", "remove", &dead]);
+    retry(&all, &["member", "remove", &stopped]);
     assert_eq!(members(&all).len(), 2);
 
     // A server can remove itself and still respond to the request.
-    soon(&three[1].client_url, &["member", "remove", &needed]);
-    assert_eq!(ended(&mut three[1]), Some(0), "{}", three[1].logged());
-    assert_eq!(members(&three[0].client_url).len(), 1);
+    retry(&servers[1].client_url, &["member", "remove", &needed]);
+    assert_eq!(
+        exit_code(&mut servers[1]),
+        Some(0),
+        "{}",
+        servers[1].logged()
+    );
+    assert_eq!(members(&servers[0].client_url).len(), 1);
 }
 
 #[test]
 fn joining_member_logs_what_it_waits_for() {
-    let server = Server::ours();
-    soon(&server.client_url, &["put", "key", "x"]);
+    let server = Server::single();
+    retry(&server.client_url, &["put", "key", "x"]);
     let peer = free_url();
     let cluster = server.flag("--initial-cluster");
     let joiner = Server::joining("two", &peer, &cluster, &[]);
@@ -475,74 +480,75 @@ fn joining_member_logs_what_it_waits_for() {
     });
     assert!(!joiner.is_ready());
     assert_eq!(members(&server.client_url).len(), 1);
-    soon(
+    retry(
         &server.client_url,
         &["member", "add", "two", "--peer-urls", &peer],
     );
     until("the new member to become a voter", || {
         is_voter(&server.client_url, &peer)
     });
-    assert_eq!(soon(&joiner.client_url, &["get", "key"]), "key\nx\n");
+    assert_eq!(retry(&joiner.client_url, &["get", "key"]), "key\nx\n");
 
     // The only other member in this server's `--initial-cluster` does not exist.
-    let nobody = format!("nobody=http://127.0.0.1:{}", free_port());
-    let mut lost = Server::joining("lost", &free_url(), &nobody, &[]);
+    let unreachable = format!("nobody=http://127.0.0.1:{}", free_port());
+    let mut joiner = Server::joining("lost", &free_url(), &unreachable, &[]);
     until("the log message", || {
-        lost.logged()
+        joiner
+            .logged()
             .contains("no member has replied at 127.0.0.1:")
     });
-    assert_eq!(lost.stop().code(), Some(0));
+    assert_eq!(joiner.stop().code(), Some(0));
 }
 
 /// A server can join without `member add` or a list of members, and can restart with a different
 /// address before `member update`.
 #[test]
 fn member_joins_through_one_peer_and_changes_address() {
-    let server = Server::ours();
-    soon(&server.client_url, &["put", "key", "x"]);
+    let server = Server::single();
+    retry(&server.client_url, &["put", "key", "x"]);
     let peer = free_url();
     let mut joiner = Server::joining_at("two", &peer, &server.flag("--listen-peer-urls"));
     until("the new member to become a voter", || {
         is_voter(&server.client_url, &peer)
     });
-    assert_eq!(soon(&joiner.client_url, &["get", "key"]), "key\nx\n");
+    assert_eq!(retry(&joiner.client_url, &["get", "key"]), "key\nx\n");
 
     joiner.kill();
-    let there = free_url();
-    joiner.set_flag("--listen-peer-urls", &there);
-    joiner.set_flag("--advertise-peer-url", &there);
+    let actual = free_url();
+    joiner.set_flag("--listen-peer-urls", &actual);
+    joiner.set_flag("--advertise-peer-url", &actual);
     joiner.restart();
-    soon(&joiner.client_url, &["put", "key", "y"]);
+    retry(&joiner.client_url, &["put", "key", "y"]);
     until("the warning", || {
         joiner.logged().contains("change the member's address")
     });
     let id = &row(&server.client_url, &peer).expect("old address should be listed")[0];
-    soon(
+    retry(
         &server.client_url,
-        &["member", "update", id, "--peer-urls", &there],
+        &["member", "update", id, "--peer-urls", &actual],
     );
-    assert!(is_voter(&joiner.client_url, &there));
+    assert!(is_voter(&joiner.client_url, &actual));
 }
 
 /// Moves a member with `member update`, and passes the cluster's first member and the old peer URL
 /// to `start`.
 fn reuse_old_address(start: impl Fn(&Server, &str) -> Server) {
-    let mut three = Server::three_with_elections(&[]);
-    let all = endpoints(&[&three[0], &three[1]]);
-    soon(&all, &["put", "key", "x"]);
-    let old = three[2].flag("--listen-peer-urls");
+    let mut servers = Server::three_with_elections(&[]);
+    let all = endpoints(&[&servers[0], &servers[1]]);
+    retry(&all, &["put", "key", "x"]);
+    let old = servers[2].flag("--listen-peer-urls");
     let new = free_url();
     let id = &row(&all, &old).expect("member should be listed")[0];
-    soon(&all, &["member", "update", id, "--peer-urls", &new]);
-    three[2].stop();
-    three[2].set_flag("--listen-peer-urls", &new);
-    three[2].set_flag("--initial-advertise-peer-urls", &new);
-    three[2].restart();
-    until("the moved member", || three[2].is_ready());
+    retry(&all, &["member", "update", id, "--peer-urls", &new]);
+    servers[2].stop();
+    servers[2].set_flag("--listen-peer-urls", &new);
+    servers[2].set_flag("--initial-advertise-peer-urls", &new);
+    servers[2].restart();
+    until("the moved member", || servers[2].is_ready());
 
-    let four = start(&three[0], &old);
+    let four = start(&servers[0], &old);
     until("the new member to become a voter", || is_voter(&all, &old));
-    assert_eq!(soon(&four.client_url, &["get", "key"]), "key\nx\n");
+    assert_eq!(retry(&four.client_url, &["get", "key"]), "key\nx\n");
     assert_eq!(&row(&all, &new).expect("member should be listed")[0], id);
     assert_eq!(members(&all).len(), 4);
 }
@@ -551,7 +557,7 @@ fn reuse_old_address(start: impl Fn(&Server, &str) -> Server) {
 fn old_address_of_a_moved_member_can_be_added() {
     reuse_old_address(|first, old| {
         let add = ["member", "add", "four", "--peer-urls", old];
-        soon(&first.client_url, &add);
+        retry(&first.client_url, &add);
         let members = format!("m0={}", first.flag("--listen-peer-urls"));
         Server::joining("four", old, &members, &[])
     });
@@ -566,11 +572,11 @@ fn old_address_of_a_moved_member_can_join() {
 
 #[test]
 fn added_member_may_have_another_token() {
-    let server = Server::ours_with(&["--initial-cluster-token", "own"]);
+    let server = Server::single_with(&["--initial-cluster-token", "own"]);
     let peer = free_url();
     let cluster = server.flag("--initial-cluster");
     let add = ["member", "add", "two", "--peer-urls", &peer];
-    soon(&server.client_url, &add);
+    retry(&server.client_url, &add);
     let joiner = Server::joining("two", &peer, &cluster, &["--initial-cluster-token=other"]);
     until("the new member to become a voter", || joiner.is_ready());
 }

@@ -12,7 +12,7 @@ use littleraft_test_support::{eventually_async, skipped, until};
 
 use crate::common::timeouts;
 use crate::common::{Server, TIMEOUT, TWO_AND_A_WITNESS, free_url, http};
-use crate::ctl::soon;
+use crate::ctl::retry;
 
 /// The metrics used by etcd's dashboard and alerts, limited to those that a single member exports.
 const NAMES: &[&str] = &[
@@ -38,7 +38,7 @@ const NAMES: &[&str] = &[
 ];
 
 /// Fetches the metrics with HTTP/1.0, which avoids chunked encoding.
-fn page(server: &Server) -> String {
+fn scrape(server: &Server) -> String {
     let address = server.address();
     let mut stream = TcpStream::connect(address).expect("server should accept connections");
     let timeout = stream.set_read_timeout(Some(TIMEOUT));
@@ -47,40 +47,45 @@ fn page(server: &Server) -> String {
     stream
         .write_all(request.as_bytes())
         .expect("request should be sent");
-    let mut page = String::new();
+    let mut metrics = String::new();
     stream
-        .read_to_string(&mut page)
+        .read_to_string(&mut metrics)
         .expect("server should respond");
-    page
+    metrics
 }
 
 /// Returns the value of a series.
-fn value(page: &str, series: &str) -> Option<f64> {
-    let mut values = page.lines().filter_map(|line| line.strip_prefix(series));
+fn value(metrics: &str, series: &str) -> Option<f64> {
+    let mut values = metrics.lines().filter_map(|line| line.strip_prefix(series));
     values.find_map(|value| value.strip_prefix(' ')?.parse().ok())
 }
 
 /// Returns a metric's type and the names and labels of its series, excluding the series for Little
 /// Raft's own gRPC services.
-fn shape(page: &str, name: &str) -> (Option<String>, BTreeSet<String>) {
+fn shape(metrics: &str, name: &str) -> (Option<String>, BTreeSet<String>) {
     let kind = format!("# TYPE {name} ");
-    let kind = page.lines().find_map(|line| line.strip_prefix(&kind[..]));
+    let kind = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix(&kind[..]));
     let names = ["", "_bucket", "_sum", "_count"].map(|end| format!("{name}{end}"));
-    let series = page.lines().filter_map(|line| line.rsplit_once(' '));
+    let series = metrics.lines().filter_map(|line| line.rsplit_once(' '));
     let series = series.filter_map(|(series, _)| {
         let (found, labels) = series.split_once('{').unwrap_or((series, "}"));
         let mut labels: Vec<_> = labels.trim_end_matches('}').split(',').collect();
         labels.sort_unstable();
-        let is_it = names.iter().any(|name| name == found);
-        is_it.then(|| format!("{found} {}", labels.join(",")))
+        let is_match = names.iter().any(|name| name == found);
+        is_match.then(|| format!("{found} {}", labels.join(",")))
     });
-    let is_etcds =
+    let is_etcd_series =
         |series: &String| !series.contains("grpc_service=") || series.contains("\"etcdserverpb.");
-    (kind.map(Into::into), series.filter(is_etcds).collect())
+    (
+        kind.map(Into::into),
+        series.filter(is_etcd_series).collect(),
+    )
 }
 
 /// Waits until the server serves reads.
-async fn serves(server: &Server) {
+async fn wait_until_serving(server: &Server) {
     let client = server.client();
     eventually_async(async || client.get("any", TIMEOUT).await).await;
 }
@@ -91,16 +96,16 @@ fn metric_types_and_labels_match_etcd() {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let etcd = Server::etcd_with(Path::new(&etcd), &["--metrics=extensive"]);
-    let ours = Server::ours_with(&["--metrics=extensive"]);
+    let ours = Server::single_with(&["--metrics=extensive"]);
     timeouts::block_on(async {
         for server in [&etcd, &ours] {
-            serves(server).await;
+            wait_until_serving(server).await;
         }
     });
-    let theirs = page(&etcd);
-    let ours = page(&ours);
+    let expected = scrape(&etcd);
+    let ours = scrape(&ours);
     for name in NAMES {
-        let (kind, series) = shape(&theirs, name);
+        let (kind, series) = shape(&expected, name);
         let (our_kind, our_series) = shape(&ours, name);
         assert!(kind.is_some(), "etcd has no {name}");
         assert_eq!(our_kind, kind, "{name}");
@@ -111,15 +116,16 @@ fn metric_types_and_labels_match_etcd() {
 
 #[test]
 fn write_and_its_fsync_are_counted_and_timed() {
-    let pages = free_url();
-    let server = Server::ours_with(&["--metrics=extensive", "--listen-metrics-urls", &pages]);
+    let metrics_url = free_url();
+    let server =
+        Server::single_with(&["--metrics=extensive", "--listen-metrics-urls", &metrics_url]);
     let calls = |code: &str| {
         format!(
             "grpc_server_handled_total{{grpc_code=\"{code}\",grpc_method=\"Put\",grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"}}"
         )
     };
-    timeouts::block_on(serves(&server));
-    let before = page(&server);
+    timeouts::block_on(wait_until_serving(&server));
+    let before = scrape(&server);
     assert_eq!(value(&before, &calls("OK")), Some(0.0));
     timeouts::block_on(async {
         let client = server.client();
@@ -127,13 +133,13 @@ fn write_and_its_fsync_are_counted_and_timed() {
         // An empty key is rejected.
         client.put("", "1", TIMEOUT).await;
     });
-    let address = pages.trim_start_matches("http://");
+    let address = metrics_url.trim_start_matches("http://");
     let started_at = Instant::now();
     let after = loop {
-        let page = http(address, "/metrics");
-        let counts = ["OK", "InvalidArgument"].map(|code| value(&page, &calls(code)));
+        let metrics = http(address, "/metrics");
+        let counts = ["OK", "InvalidArgument"].map(|code| value(&metrics, &calls(code)));
         if counts == [Some(1.0); 2] {
-            break page;
+            break metrics;
         }
         // A request is counted just after its response is sent.
         assert!(started_at.elapsed() < TIMEOUT, "{counts:?}");
@@ -144,7 +150,7 @@ fn write_and_its_fsync_are_counted_and_timed() {
     ] {
         assert!(value(&after, series) > value(&before, series), "{series}");
     }
-    for (name, least) in [
+    for (name, min) in [
         ("etcd_server_has_leader", 1.0),
         ("etcd_server_leader_changes_seen_total", 1.0),
         ("etcd_network_client_grpc_received_bytes_total", 5.0),
@@ -154,7 +160,7 @@ fn write_and_its_fsync_are_counted_and_timed() {
         ("process_resident_memory_bytes", 1e6),
     ] {
         assert!(
-            value(&after, name) >= Some(least),
+            value(&after, name) >= Some(min),
             "{name}: {:?}",
             value(&after, name)
         );
@@ -171,36 +177,36 @@ fn leader_times_round_trips() {
     let servers = Server::three();
     timeouts::block_on(async {
         for server in &servers {
-            serves(server).await;
+            wait_until_serving(server).await;
         }
     });
     let is_counted = |line: &str| {
         line.starts_with("etcd_network_peer_round_trip_time_seconds_count") && !line.ends_with(" 0")
     };
     until("a round trip in the metrics", || {
-        (servers.iter()).any(|server| page(server).lines().any(is_counted))
+        (servers.iter()).any(|server| scrape(server).lines().any(is_counted))
     });
 }
 
 /// etcd's standard alert fires when the total size exceeds 95% of the quota.
 #[test]
 fn total_size_tracks_quota_usage() {
-    let server = Server::ours_with(&["--quota-backend-bytes=1000000"]);
+    let server = Server::single_with(&["--quota-backend-bytes=1000000"]);
     for key in ["a", "b", "c", "d", "e"] {
-        soon(&server.client_url, &["put", key, &"x".repeat(100_000)]);
+        retry(&server.client_url, &["put", key, &"x".repeat(100_000)]);
     }
-    let page = page(&server);
-    let size = value(&page, "etcd_mvcc_db_total_size_in_bytes");
+    let metrics = scrape(&server);
+    let size = value(&metrics, "etcd_mvcc_db_total_size_in_bytes");
     assert!(Some(500_000.0) < size && size < Some(950_000.0), "{size:?}");
-    assert!(value(&page, "little_raft_store_file_size_bytes") > Some(0.0));
+    assert!(value(&metrics, "little_raft_store_file_size_bytes") > Some(0.0));
 }
 
 #[test]
 fn key_count_excludes_old_versions_and_deleted_keys() {
-    let mut server = Server::ours();
+    let mut server = Server::single();
     let count_after = |server: &Server, command: &str| {
-        soon(&server.client_url, &command.split(' ').collect::<Vec<_>>());
-        value(&page(server), "etcd_debugging_mvcc_keys_total")
+        retry(&server.client_url, &command.split(' ').collect::<Vec<_>>());
+        value(&scrape(server), "etcd_debugging_mvcc_keys_total")
     };
     for (command, keys) in [
         ("get a", 0.0),
@@ -220,21 +226,21 @@ fn key_count_excludes_old_versions_and_deleted_keys() {
 
 #[test]
 fn witness_exports_log_metrics_but_no_store_metrics() {
-    let group = Server::cluster(TWO_AND_A_WITNESS);
-    let page = timeouts::block_on(async {
-        drop(group[2].channel().await);
+    let servers = Server::cluster(TWO_AND_A_WITNESS);
+    let metrics = timeouts::block_on(async {
+        drop(servers[2].channel().await);
         eventually_async(async || {
-            let page = page(&group[2]);
-            let flushes = value(&page, "etcd_disk_wal_fsync_duration_seconds_count");
+            let metrics = scrape(&servers[2]);
+            let flushes = value(&metrics, "etcd_disk_wal_fsync_duration_seconds_count");
             // The witness may report a leader before it has synced its log for the first time.
-            if value(&page, "etcd_server_has_leader") == Some(1.0) && flushes >= Some(1.0) {
-                Ok(page)
+            if value(&metrics, "etcd_server_has_leader") == Some(1.0) && flushes >= Some(1.0) {
+                Ok(metrics)
             } else {
-                Err(page)
+                Err(metrics)
             }
         })
         .await
     });
-    assert!(!page.contains("etcd_disk_backend_commit_duration_seconds"));
-    assert!(!page.contains("etcd_mvcc_db_total_size_in_bytes"));
+    assert!(!metrics.contains("etcd_disk_backend_commit_duration_seconds"));
+    assert!(!metrics.contains("etcd_mvcc_db_total_size_in_bytes"));
 }

@@ -14,9 +14,9 @@ use littleraft_api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 use littleraft_server::config::ServeArgs;
 use littleraft_test_support::skipped;
 
-use crate::common::timeouts::{self, BOUND, block_on};
+use crate::common::timeouts::{self, TEST_TIMEOUT, block_on};
 use crate::common::{PROGRAM, Server, free_port, temp_dir};
-use crate::ctl::{self, soon};
+use crate::ctl::{self, retry};
 
 #[test]
 fn etcd_settings_are_accepted_and_ignored_ones_warn_once() {
@@ -41,8 +41,8 @@ fn etcd_settings_are_accepted_and_ignored_ones_warn_once() {
         "--trusted-ca-file=/nowhere",
         "--wal-dir=/nowhere",
     ];
-    let server = Server::ours_in(&environment, &flags);
-    soon(&server.client_url, &["put", "key", "x"]);
+    let server = Server::single_with_env(&environment, &flags);
+    retry(&server.client_url, &["put", "key", "x"]);
     let logged = server.logged();
     let warnings = logged.lines().filter(|line| line.contains("no effect"));
     assert_eq!(warnings.count(), 3, "{logged}");
@@ -58,11 +58,11 @@ fn etcd_settings_are_accepted_and_ignored_ones_warn_once() {
 
 #[test]
 fn systemd_is_notified_of_startup_readiness_and_shutdown() {
-    let folder = temp_dir();
-    let path = folder.path().join("notify");
+    let dir = temp_dir();
+    let path = dir.path().join("notify");
     let manager = UnixDatagram::bind(&path).expect("socket should be bound");
     manager
-        .set_read_timeout(Some(BOUND))
+        .set_read_timeout(Some(TEST_TIMEOUT))
         .expect("timeout should be set");
     let next = || {
         let mut logged = [0; 100];
@@ -72,23 +72,23 @@ fn systemd_is_notified_of_startup_readiness_and_shutdown() {
         ctl::text(&logged[..length]).trim().to_owned()
     };
     let extension = "EXTEND_TIMEOUT_USEC=60000000";
-    let hears = |expected: &str| {
+    let expect_notification = |expected: &str| {
         let notification = std::iter::repeat_with(next).find(|logged| logged != extension);
         assert_eq!(notification.as_deref(), Some(expected));
     };
     let socket = format!("NOTIFY_SOCKET={}", path.display());
-    let server = Server::ours_in(&[&socket], &[]);
+    let server = Server::single_with_env(&[&socket], &[]);
     assert_eq!(next(), extension);
-    hears("READY=1");
+    expect_notification("READY=1");
     let address = server.address();
     TcpStream::connect(address).expect("server should accept connections");
     server.request_stop();
-    hears("STOPPING=1");
+    expect_notification("STOPPING=1");
 }
 
 #[test]
 fn max_txn_ops_is_enforced() {
-    let server = Server::ours_with(&["--max-txn-ops=200"]);
+    let server = Server::single_with(&["--max-txn-ops=200"]);
     let puts = |count| TxnRequest {
         success: (0..count).map(put).collect(),
         ..TxnRequest::default()
@@ -121,8 +121,8 @@ fn put(number: usize) -> RequestOp {
 
 #[test]
 fn keys_can_be_arbitrary_bytes() {
-    let server = Server::ours();
-    soon(&server.client_url, &["put", "key", "x"]);
+    let server = Server::single();
+    retry(&server.client_url, &["put", "key", "x"]);
     let run = |args: &[&[u8]]| {
         let args = args.iter().map(|arg| OsStr::from_bytes(arg));
         let mut command = Command::new(PROGRAM);
@@ -141,8 +141,8 @@ fn file_system_without_locks_is_reported() {
     if Command::new("strace").arg("-V").output().is_err() {
         return skipped("strace is not installed");
     }
-    let folder = temp_dir();
-    let data = folder.path().join("data").display().to_string();
+    let dir = temp_dir();
+    let data = dir.path().join("data").display().to_string();
     let client = free_port();
     let peer = free_port();
     let mut command = Command::new("strace");
@@ -155,23 +155,26 @@ fn file_system_without_locks_is_reported() {
     let rejected = timeouts::output(&mut command);
     let logged = ctl::text(&rejected.stderr);
     assert_eq!(rejected.status.code(), Some(1), "{logged}");
-    let why = "the file system lacks a required feature, such as file locks";
-    assert!(logged.contains(&data) && logged.contains(why), "{logged}");
+    let reason = "the file system lacks a required feature, such as file locks";
+    assert!(
+        logged.contains(&data) && logged.contains(reason),
+        "{logged}"
+    );
 }
 
 #[test]
 fn exposed_peer_port_logs_a_warning() {
-    let mut server = Server::ours();
-    soon(&server.client_url, &["put", "key", "x"]);
+    let mut server = Server::single();
+    retry(&server.client_url, &["put", "key", "x"]);
     let warning = "can impersonate a member and destroy data";
     assert!(!server.logged().contains(warning));
     server.kill();
-    let everywhere = server
+    let wildcard = server
         .flag("--listen-peer-urls")
         .replace("127.0.0.1", "0.0.0.0");
-    server.set_flag("--listen-peer-urls", &everywhere);
+    server.set_flag("--listen-peer-urls", &wildcard);
     server.restart();
-    soon(&server.client_url, &["put", "key", "x"]);
+    retry(&server.client_url, &["put", "key", "x"]);
     assert!(server.logged().contains(warning), "{}", server.logged());
 }
 

@@ -8,7 +8,7 @@ use littleraft_dashboard::frame::{Condition, Frame, State};
 
 use crate::accounts::Accounts;
 use crate::common::{Server, free_port, http};
-use crate::ctl::{ctl, soon};
+use crate::ctl::{ctl, retry};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// `root:secret`, encoded for HTTP basic authentication.
@@ -32,13 +32,13 @@ pub fn frames(address: &str, headers: &str) -> impl Iterator<Item = Frame> {
 }
 
 /// Starts three servers. Returns the servers and the address of the first server's dashboard.
-fn three_with_a_page() -> (Vec<Server>, String) {
+fn three_with_dashboard() -> (Vec<Server>, String) {
     let mut servers = Server::three();
-    let page = format!("127.0.0.1:{}", free_port());
+    let dashboard = format!("127.0.0.1:{}", free_port());
     servers[0].kill();
-    servers[0].set_flag("--listen-dashboard-urls", &format!("http://{page}"));
+    servers[0].set_flag("--listen-dashboard-urls", &format!("http://{dashboard}"));
     servers[0].restart();
-    (servers, page)
+    (servers, dashboard)
 }
 
 fn conditions(frame: &Frame) -> Vec<Condition> {
@@ -49,31 +49,36 @@ fn conditions(frame: &Frame) -> Vec<Condition> {
         .collect()
 }
 
-fn all_run(frame: &Frame) -> bool {
+fn all_running(frame: &Frame) -> bool {
     conditions(frame) == [Condition::Runs; 3]
 }
 
 #[test]
 fn late_subscriber_gets_history_and_does_not_delay_shutdown() {
-    let (mut servers, page) = three_with_a_page();
-    soon(&servers[0].client_url, &["put", "key", "value"]);
+    let (mut servers, dashboard) = three_with_dashboard();
+    retry(&servers[0].client_url, &["put", "key", "value"]);
     // Wait until the recorded events are older than the time tolerance that is checked below.
     std::thread::sleep(Duration::from_secs(2));
-    let past = || {
-        let moments = frames(&page, "").take_while(|frame| !frame.events.is_empty());
-        moments.collect::<Vec<_>>()
+    let history = || {
+        let stream = frames(&dashboard, "").take_while(|frame| !frame.events.is_empty());
+        stream.collect::<Vec<_>>()
     };
-    let first = past();
+    let first = history();
     assert!(first.len() > 2, "{first:?}");
     for frame in &first {
-        let late = frame.events.iter().map(|event| frame.time - event.time);
-        assert!(late.fold(0.0, f64::max) < 1000.0, "{frame:?}");
+        let delays = frame.events.iter().map(|event| frame.time - event.time);
+        assert!(delays.fold(0.0, f64::max) < 1000.0, "{frame:?}");
     }
-    let times = |past: Vec<Frame>| past.into_iter().map(|frame| frame.time).collect::<Vec<_>>();
+    let times = |history: Vec<Frame>| {
+        history
+            .into_iter()
+            .map(|frame| frame.time)
+            .collect::<Vec<_>>()
+    };
     // More events may have occurred since.
-    assert!(times(past()).starts_with(&times(first)));
+    assert!(times(history()).starts_with(&times(first)));
 
-    let mut open = frames(&page, "");
+    let mut open = frames(&dashboard, "");
     assert!(open.next().is_some());
     servers[0].stop();
     open.for_each(drop);
@@ -82,52 +87,52 @@ fn late_subscriber_gets_history_and_does_not_delay_shutdown() {
 
 #[test]
 fn dashboard_is_available_without_quorum() {
-    let (mut servers, page) = three_with_a_page();
+    let (mut servers, dashboard) = three_with_dashboard();
     let url = servers[0].client_url.clone();
     Accounts::at(&url).enable_with_root();
-    assert!(frames(&page, ROOT).any(|frame| all_run(&frame)));
+    assert!(frames(&dashboard, ROOT).any(|frame| all_running(&frame)));
     servers[1].kill();
     servers[2].kill();
     let alone = [Condition::Runs, Condition::Silent, Condition::Silent];
-    assert!(frames(&page, ROOT).any(|frame| conditions(&frame) == alone));
+    assert!(frames(&dashboard, ROOT).any(|frame| conditions(&frame) == alone));
 }
 
 #[test]
 fn dashboard_shows_all_members_and_requires_authentication() {
-    let (mut servers, page) = three_with_a_page();
+    let (mut servers, dashboard) = three_with_dashboard();
     let url = servers[0].client_url.clone();
-    soon(&url, &["put", "key", "value"]);
+    retry(&url, &["put", "key", "value"]);
 
-    assert!(http(&page, "/").contains("<html"));
-    let mut moments = frames(&page, "");
-    let whole = moments.find(|frame| {
+    assert!(http(&dashboard, "/").contains("<html"));
+    let mut stream = frames(&dashboard, "");
+    let healthy = stream.find(|frame| {
         let leaders = frame
             .replicas
             .iter()
             .filter(|replica| replica.state == State::Leader);
-        all_run(frame) && leaders.count() == 1
+        all_running(frame) && leaders.count() == 1
     });
-    let names = whole.expect("stream should continue").replicas;
+    let names = healthy.expect("stream should continue").replicas;
     let names: Vec<&str> = names.iter().map(|replica| &replica.name[..]).collect();
     assert_eq!(names, ["m0", "m1", "m2"]);
 
-    soon(&url, &["put", "key", "value"]);
-    let is_everywhere = |frame: &Frame| {
+    retry(&url, &["put", "key", "value"]);
+    let is_replicated = |frame: &Frame| {
         let committed = frame.replicas.iter().map(|replica| replica.log.committed);
         let committed: Vec<u64> = committed.collect();
         committed[0] > 0 && committed.iter().all(|index| *index == committed[0])
     };
-    assert!(moments.any(|frame| is_everywhere(&frame)));
+    assert!(stream.any(|frame| is_replicated(&frame)));
 
     servers[2].kill();
-    let is_seen = |frame: Frame| conditions(&frame)[2] == Condition::Silent;
-    assert!(moments.any(is_seen));
+    let is_reported = |frame: Frame| conditions(&frame)[2] == Condition::Silent;
+    assert!(stream.any(is_reported));
     servers[2].restart();
-    assert!(moments.any(|frame| all_run(&frame)));
+    assert!(stream.any(|frame| all_running(&frame)));
 
     Accounts::at(&url).enable_with_root();
-    assert!(http(&page, "/frames").starts_with("HTTP/1.1 401 "));
-    assert!(http(&page, "/about").contains("www-authenticate: Basic"));
-    assert!(frames(&page, ROOT).any(|frame| all_run(&frame)));
+    assert!(http(&dashboard, "/frames").starts_with("HTTP/1.1 401 "));
+    assert!(http(&dashboard, "/about").contains("www-authenticate: Basic"));
+    assert!(frames(&dashboard, ROOT).any(|frame| all_running(&frame)));
     assert!(ctl(&["--endpoints", &url, "get", "key"]).stdout.is_empty());
 }

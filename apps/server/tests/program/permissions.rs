@@ -34,8 +34,8 @@ use crate::transcript::compare;
 const ANN_KEY: &str = "ann's";
 const ROOT_KEY: &str = "root's";
 /// The leases of these keys.
-const HER_LEASE: i64 = 1;
-const ROOTS_LEASE: i64 = 2;
+const ANN_LEASE: i64 = 1;
+const ROOT_LEASE: i64 = 2;
 
 /// A codec that passes raw bytes through, for use with any method.
 #[derive(Default)]
@@ -101,8 +101,8 @@ impl Call {
         ) {
             // etcd closes this stream without giving a reason.
             ("Election.Observe", Err(_) | Ok(None)) => Err("no response".into()),
-            ("Watch.Watch", Ok(Some(answer))) => {
-                let created = WatchResponse::decode(answer).expect("response should decode");
+            ("Watch.Watch", Ok(Some(response))) => {
+                let created = WatchResponse::decode(response).expect("response should decode");
                 let reason = created.cancel_reason.rsplit(" desc = ").next();
                 if created.canceled {
                     Err(reason.unwrap_or_default().into())
@@ -142,8 +142,8 @@ impl Call {
         client.ready().await.expect("channel should be ready");
         let path = format!("/{}/{}", self.service, self.method);
         let path = path.parse().expect("path should be valid");
-        let answers = client.streaming(request, path, AnyMessage).await?;
-        answers.into_inner().message().await
+        let responses = client.streaming(request, path, AnyMessage).await?;
+        responses.into_inner().message().await
     }
 }
 
@@ -222,12 +222,12 @@ fn kv() -> Vec<Call> {
         call(KV, "Range", range(ROOT_KEY)),
         call(KV, "RangeStream", range(ANN_KEY)),
         call(KV, "RangeStream", range(ROOT_KEY)),
-        call(KV, "Put", put(ANN_KEY, HER_LEASE)),
-        call(KV, "Put", put(ANN_KEY, ROOTS_LEASE)),
-        call(KV, "Put", put(ROOT_KEY, ROOTS_LEASE)),
+        call(KV, "Put", put(ANN_KEY, ANN_LEASE)),
+        call(KV, "Put", put(ANN_KEY, ROOT_LEASE)),
+        call(KV, "Put", put(ROOT_KEY, ROOT_LEASE)),
         call(KV, "DeleteRange", delete("nothing")),
         call(KV, "Txn", txn(Op::RequestRange(range(ANN_KEY)))),
-        call(KV, "Txn", txn(Op::RequestPut(put(ROOT_KEY, ROOTS_LEASE)))),
+        call(KV, "Txn", txn(Op::RequestPut(put(ROOT_KEY, ROOT_LEASE)))),
         call(KV, "Compact", CompactionRequest::default()),
         call("etcdserverpb.Watch", "Watch", watch(ANN_KEY)),
         call("etcdserverpb.Watch", "Watch", watch(ROOT_KEY)),
@@ -236,19 +236,19 @@ fn kv() -> Vec<Call> {
 
 fn leases() -> Vec<Call> {
     const LEASE: &str = "etcdserverpb.Lease";
-    let keep = |id| LeaseKeepAliveRequest { id };
-    let look = |id, keys| LeaseTimeToLiveRequest { id, keys };
+    let keep_alive = |id| LeaseKeepAliveRequest { id };
+    let time_to_live = |id, keys| LeaseTimeToLiveRequest { id, keys };
     vec![
         call(LEASE, "LeaseGrant", LeaseGrantRequest { ttl: 60, id: 0 }),
-        call(LEASE, "LeaseKeepAlive", keep(HER_LEASE)),
-        call(LEASE, "LeaseKeepAlive", keep(ROOTS_LEASE)),
-        call(LEASE, "LeaseKeepAlive", keep(3)),
-        call(LEASE, "LeaseTimeToLive", look(HER_LEASE, true)),
-        call(LEASE, "LeaseTimeToLive", look(ROOTS_LEASE, true)),
-        call(LEASE, "LeaseTimeToLive", look(ROOTS_LEASE, false)),
+        call(LEASE, "LeaseKeepAlive", keep_alive(ANN_LEASE)),
+        call(LEASE, "LeaseKeepAlive", keep_alive(ROOT_LEASE)),
+        call(LEASE, "LeaseKeepAlive", keep_alive(3)),
+        call(LEASE, "LeaseTimeToLive", time_to_live(ANN_LEASE, true)),
+        call(LEASE, "LeaseTimeToLive", time_to_live(ROOT_LEASE, true)),
+        call(LEASE, "LeaseTimeToLive", time_to_live(ROOT_LEASE, false)),
         call(LEASE, "LeaseLeases", LeaseLeasesRequest {}),
         call(LEASE, "LeaseRevoke", LeaseRevokeRequest { id: 3 }),
-        call(LEASE, "LeaseRevoke", LeaseRevokeRequest { id: ROOTS_LEASE }),
+        call(LEASE, "LeaseRevoke", LeaseRevokeRequest { id: ROOT_LEASE }),
     ]
 }
 
@@ -258,16 +258,16 @@ fn locks_and_elections() -> Vec<Call> {
         name: ROOT_KEY.into(),
         key: ROOT_KEY.into(),
         rev: 1,
-        lease: HER_LEASE,
+        lease: ANN_LEASE,
     });
     let campaign = CampaignRequest {
         name: "election".into(),
-        lease: HER_LEASE,
+        lease: ANN_LEASE,
         value: "value".into(),
     };
     let lock = LockRequest {
         name: "lock".into(),
-        lease: HER_LEASE,
+        lease: ANN_LEASE,
     };
     let name = || LeaderRequest {
         name: "election".into(),
@@ -416,13 +416,13 @@ async fn prepare(channel: &Channel) -> Result<(), Status> {
     let mut auth = AuthClient::new(channel.clone());
     let mut kv = KvClient::new(channel.clone());
     let mut lease = LeaseClient::new(channel.clone());
-    for id in [HER_LEASE, ROOTS_LEASE, 3] {
+    for id in [ANN_LEASE, ROOT_LEASE, 3] {
         lease
             .lease_grant(LeaseGrantRequest { ttl: 600, id })
             .await?;
     }
-    kv.put(put(ANN_KEY, HER_LEASE)).await?;
-    kv.put(put(ROOT_KEY, ROOTS_LEASE)).await?;
+    kv.put(put(ANN_KEY, ANN_LEASE)).await?;
+    kv.put(put(ROOT_KEY, ROOT_LEASE)).await?;
     let role = || "one key".to_owned();
     auth.role_add(AuthRoleAddRequest { name: role() }).await?;
     let grant = AuthRoleGrantPermissionRequest {
@@ -442,8 +442,8 @@ async fn prepare(channel: &Channel) -> Result<(), Status> {
 
 async fn token(channel: &Channel, name: &str) -> String {
     let mut auth = AuthClient::new(channel.clone());
-    let answer = auth.authenticate(login(name)).await;
-    answer
+    let response = auth.authenticate(login(name)).await;
+    response
         .expect("authentication should succeed")
         .into_inner()
         .token
@@ -474,12 +474,12 @@ fn rejected_requests_match_etcd() {
 
 #[test]
 fn every_method_is_covered() {
-    let page = fs::read_to_string("../docs/etcd-compatibility.md").expect("path should exist");
-    let rows = page.lines().filter_map(|line| line.strip_prefix("| `"));
+    let document = fs::read_to_string("../docs/etcd-compatibility.md").expect("path should exist");
+    let rows = document.lines().filter_map(|line| line.strip_prefix("| `"));
     let rows = rows.filter_map(|row| row.split_once("` | "));
-    let methods = rows.filter(|(name, says)| {
+    let methods = rows.filter(|(name, description)| {
         let is_method = name.contains('.') && !name.starts_with('-');
-        is_method && !says.starts_with("extension")
+        is_method && !description.starts_with("extension")
     });
     let called: BTreeSet<String> = calls().iter().map(Call::name).collect();
     let methods: BTreeSet<String> = methods.map(|(name, _)| name.to_owned()).collect();

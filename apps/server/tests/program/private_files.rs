@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::common::{Server, temp_dir};
-use crate::ctl::{ctl, soon};
+use crate::ctl::{ctl, retry};
 
 /// Returns all files below `dir` that grant any permission to other users.
 fn open_files(dir: &Path) -> Vec<PathBuf> {
@@ -24,18 +24,18 @@ fn open_files(dir: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn data_files_are_private_to_their_owner() {
-    let folder = temp_dir();
-    let path = |name: &str| folder.path().join(name).display().to_string();
+    let dir = temp_dir();
+    let path = |name: &str| dir.path().join(name).display().to_string();
     for dir in ["data/state", "restored"] {
         fs::create_dir_all(path(dir)).expect("path should be writable");
     }
-    let mut server = Server::ours_with(&["--auto-tls", "--snapshot-count=1"]);
+    let mut server = Server::single_with(&["--auto-tls", "--snapshot-count=1"]);
     server.kill();
     server.set_flag("--data-dir", &path("data"));
     server.restart();
     let run = |args: &[&str]| {
         let args = [&["--insecure-skip-tls-verify"], args].concat();
-        soon(&server.client_url, &args)
+        retry(&server.client_url, &args)
     };
     run(&["put", "key", "x"]);
     run(&["defrag"]);
@@ -50,5 +50,5 @@ fn data_files_are_private_to_their_owner() {
     let into = format!("--data-dir={}", path("restored"));
     let restored = ctl(&["snapshot", "restore", &path("backup"), &into]);
     assert!(restored.status.success(), "{restored:?}");
-    assert_eq!(open_files(folder.path()), [] as [PathBuf; 0]);
+    assert_eq!(open_files(dir.path()), [] as [PathBuf; 0]);
 }

@@ -22,7 +22,7 @@ fn all() -> RangeRequest {
 
 #[test]
 fn only_last_chunk_has_a_header() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let mut kv = server.kv().await;
         for number in 0..10 {
@@ -33,7 +33,7 @@ fn only_last_chunk_has_a_header() {
             };
             kv.put(put).await.expect("write should succeed");
         }
-        let whole = kv
+        let expected = kv
             .range(all())
             .await
             .expect("read should succeed")
@@ -47,15 +47,15 @@ fn only_last_chunk_has_a_header() {
             kvs.extend(chunk.kvs);
             headers.push(chunk.header);
         }
-        assert!(kvs == whole.kvs);
-        assert_eq!(headers, [None, None, None, whole.header]);
+        assert!(kvs == expected.kvs);
+        assert_eq!(headers, [None, None, None, expected.header]);
     });
 }
 
 /// As in etcd, a request with a sort target but no sort order is sorted in ascending order.
 #[test]
 fn sort_target_without_order_sorts_ascending() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let mut kv = server.kv().await;
         for (key, value) in [("a", "3"), ("b", "1"), ("c", "2")] {
@@ -90,7 +90,7 @@ fn sort_target_without_order_sorts_ascending() {
 
 #[test]
 fn custom_orders_and_filters_are_rejected_like_etcd() {
-    let server = Server::ours();
+    let server = Server::single();
     let order = (
         Code::Unimplemented,
         "RangeStream does not support custom sort orders",
@@ -167,7 +167,7 @@ fn custom_orders_and_filters_are_rejected_like_etcd() {
 #[cfg(target_os = "linux")]
 #[test]
 fn unread_streams_use_little_memory_and_block_nothing() {
-    let server = Server::ours_with_long_timeout(&[]);
+    let server = Server::single_with_long_timeout(&[]);
     block_on(async {
         let mut kv = server.kv().await;
         for number in 0..50 {

@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 use littleraft_test_support::until;
 
 use crate::common::{Server, free_url, temp_dir};
-use crate::ctl::{after, ctl, members, revision, soon, text};
+use crate::ctl::{after, ctl, members, retry, revision, text};
 
-fn recover(dir: &str, word: &[&str]) -> (Option<i32>, String, String) {
-    let ended = ctl(&[&["recover", "--data-dir", dir], word].concat());
+fn recover(dir: &str, flags: &[&str]) -> (Option<i32>, String, String) {
+    let output = ctl(&[&["recover", "--data-dir", dir], flags].concat());
     (
-        ended.status.code(),
-        text(&ended.stdout),
-        text(&ended.stderr),
+        output.status.code(),
+        text(&output.stdout),
+        text(&output.stderr),
     )
 }
 
@@ -38,42 +38,42 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 #[test]
 fn cluster_recovers_from_its_last_member() {
-    let mut three = Server::three_with_elections(&[]);
-    let urls: Vec<String> = three
+    let mut servers = Server::three_with_elections(&[]);
+    let urls: Vec<String> = servers
         .iter()
         .map(|server| server.client_url.clone())
         .collect();
     let all = urls.join(",");
     let first = urls[0].clone();
     for n in 0..30 {
-        soon(&all, &["put", &format!("key{n}"), &format!("value{n}")]);
+        retry(&all, &["put", &format!("key{n}"), &format!("value{n}")]);
     }
-    assert_eq!(soon(&first, &["get", "key29"]), "key29\nvalue29\n");
-    let seen = revision(&first);
-    let dir = three[0].flag("--data-dir");
-    let peer = three[0].flag("--listen-peer-urls");
+    assert_eq!(retry(&first, &["get", "key29"]), "key29\nvalue29\n");
+    let last_revision = revision(&first);
+    let dir = servers[0].flag("--data-dir");
+    let peer = servers[0].flag("--listen-peer-urls");
 
     // The server is still running, so the command fails before any other check.
-    for word in [&[][..], CONFIRM] {
-        let (code, out, error) = recover(&dir, word);
+    for flags in [&[][..], CONFIRM] {
+        let (code, out, error) = recover(&dir, flags);
         let logged = format!(
             "little-raft: data directory {dir} is in use by another running process; stop that process first\n"
         );
         assert_eq!((code, out, error), (Some(1), String::new(), logged));
     }
-    three.iter_mut().for_each(Server::kill);
+    servers.iter_mut().for_each(Server::kill);
 
     // Without the confirmation flag, the command only prints a report and changes nothing.
     let before = contents(Path::new(&dir));
-    let (code, told, error) = recover(&dir, &[]);
+    let (code, report, error) = recover(&dir, &[]);
     assert_eq!(contents(Path::new(&dir)), before);
     assert_eq!((code, error), (Some(0), String::new()));
-    let old = after(&told, ", of cluster ").to_owned();
-    let id = after(&told, "replica ")
+    let old = after(&report, ", of cluster ").to_owned();
+    let id = after(&report, "replica ")
         .split(' ')
         .next()
         .expect("output should contain an ID");
-    let place = after(&told, "ends at ")
+    let position = after(&report, "ends at ")
         .split([';', ','])
         .next()
         .expect("output should contain a log position");
@@ -83,7 +83,7 @@ fn cluster_recovers_from_its_last_member() {
         "\n  snapshot:   none\n".into(),
         format!(
             "little-raft recover --data-dir {dir} --accept-data-loss makes it the only member of a new cluster:\n\
-             - entries on other members after {place} are lost, even if they were acknowledged\n"
+             - entries on other members after {position} are lost, even if they were acknowledged\n"
         ),
         "- revisions are bumped by 1000000000, above any that other members may have served; earlier revisions are marked compacted\n"
             .into(),
@@ -92,7 +92,7 @@ fn cluster_recovers_from_its_last_member() {
          index.\nNothing was changed yet.\n"
             .into(),
     ] {
-        assert!(told.contains(&line), "no {line:?} in: {told}");
+        assert!(report.contains(&line), "no {line:?} in: {report}");
     }
 
     let (code, done, error) = recover(&dir, CONFIRM);
@@ -119,34 +119,39 @@ fn cluster_recovers_from_its_last_member() {
     assert!(again.contains(&format!("of cluster {new} now")), "{again}");
 
     // The server restarts with its old flags, which name all initial members.
-    three[0].restart();
+    servers[0].restart();
     for n in 0..30 {
         let key = format!("key{n}");
         let value = format!("value{n}");
-        assert_eq!(soon(&first, &["get", &key]), format!("{key}\n{value}\n"));
+        assert_eq!(retry(&first, &["get", &key]), format!("{key}\n{value}\n"));
     }
     // The recovered cluster skips ahead to a much higher revision, so that an old revision never
     // refers to different data.
-    assert!(revision(&first) >= seen + 1_000_000_000);
-    for old in [2, seen, seen + 1, seen + 999_999_999] {
-        let ended = ctl(&[
+    assert!(revision(&first) >= last_revision + 1_000_000_000);
+    for old in [
+        2,
+        last_revision,
+        last_revision + 1,
+        last_revision + 999_999_999,
+    ] {
+        let output = ctl(&[
             "--endpoints",
             &first,
             "get",
             "key0",
             &format!("--rev={old}"),
         ]);
-        let error = text(&ended.stderr);
+        let error = text(&output.stderr);
         assert!(
             error.contains("required revision has been compacted"),
             "{error}"
         );
     }
-    soon(&first, &["put", "alone", "yes"]);
+    retry(&first, &["put", "alone", "yes"]);
     let rows = members(&first);
     assert_eq!(rows.len(), 1, "{rows:?}");
     assert!(rows[0].starts_with(&format!("{id}, started, m0, {peer}, ")));
-    let logged = three[0].logged();
+    let logged = servers[0].logged();
     assert!(
         logged.contains("the --initial-* flags are ignored"),
         "{logged}"
@@ -154,27 +159,27 @@ fn cluster_recovers_from_its_last_member() {
 
     // The two lost servers restart and form a majority of the old cluster. The old cluster and the
     // recovered cluster then operate independently.
-    three[1].restart();
-    three[2].restart();
+    servers[1].restart();
+    servers[2].restart();
     let others = urls[1..].join(",");
-    soon(&others, &["put", "other", "side"]);
+    retry(&others, &["put", "other", "side"]);
     until("the old members to be rejected", || {
-        let logged = three[0].logged();
+        let logged = servers[0].logged();
         logged.contains("cannot use replica")
             && logged.contains(&format!(
                 "it belongs to cluster {old:0>16}, this replica to {new:0>16}"
             ))
     });
-    assert_eq!(soon(&first, &["get", "other"]), "");
-    assert_eq!(soon(&others, &["get", "alone"]), "");
+    assert_eq!(retry(&first, &["get", "other"]), "");
+    assert_eq!(retry(&others, &["get", "alone"]), "");
     assert_eq!(members(&first), rows);
-    three[1].kill();
-    three[2].kill();
+    servers[1].kill();
+    servers[2].kill();
 
     // Two servers join the recovered cluster: a new server, and an old server whose data directory
     // was wiped.
     let url = free_url();
-    soon(&first, &["member", "add", "four", "--peer-urls", &url]);
+    retry(&first, &["member", "add", "four", "--peer-urls", &url]);
     let four = Server::joining("four", &url, &format!("m0={peer}"), &[]);
     let votes = |url: &str| {
         let rows = members(&first);
@@ -182,63 +187,63 @@ fn cluster_recovers_from_its_last_member() {
         row.is_some_and(|row| row.contains(", started, ") && row.ends_with(", false"))
     };
     until("the new member to become a voter", || votes(&url));
-    assert_eq!(soon(&four.client_url, &["get", "alone"]), "alone\nyes\n");
+    assert_eq!(retry(&four.client_url, &["get", "alone"]), "alone\nyes\n");
     assert_eq!(revision(&four.client_url), revision(&first));
 
-    let second = three[1].flag("--listen-peer-urls");
-    fs::remove_dir_all(three[1].flag("--data-dir")).expect("path should exist");
-    soon(&first, &["member", "add", "m1", "--peer-urls", &second]);
-    three[1].set_flag("--initial-cluster-state", "existing");
-    three[1].set_flag(
+    let second = servers[1].flag("--listen-peer-urls");
+    fs::remove_dir_all(servers[1].flag("--data-dir")).expect("path should exist");
+    retry(&first, &["member", "add", "m1", "--peer-urls", &second]);
+    servers[1].set_flag("--initial-cluster-state", "existing");
+    servers[1].set_flag(
         "--initial-cluster",
         &format!("m0={peer},four={url},m1={second}"),
     );
-    three[1].restart();
+    servers[1].restart();
     until("the new member to become a voter", || votes(&second));
-    assert_eq!(soon(&urls[1], &["get", "alone"]), "alone\nyes\n");
+    assert_eq!(retry(&urls[1], &["get", "alone"]), "alone\nyes\n");
 
     // The cluster now works without the recovered server.
-    three[0].kill();
-    soon(&four.client_url, &["put", "without", "it"]);
-    three[0].restart();
-    assert_eq!(soon(&first, &["get", "without"]), "without\nit\n");
+    servers[0].kill();
+    retry(&four.client_url, &["put", "without", "it"]);
+    servers[0].restart();
+    assert_eq!(retry(&first, &["get", "without"]), "without\nit\n");
 }
 
 #[test]
 fn unrecoverable_directory_is_reported() {
-    let folder = temp_dir();
-    let nowhere = folder.path().join("nowhere");
-    let (code, out, error) = recover(&nowhere.display().to_string(), CONFIRM);
-    let logged = format!("{} contains no replica data; ", nowhere.display());
+    let dir = temp_dir();
+    let missing = dir.path().join("nowhere");
+    let (code, out, error) = recover(&missing.display().to_string(), CONFIRM);
+    let logged = format!("{} contains no replica data; ", missing.display());
     assert!(error.contains(&logged), "{error}");
     assert_eq!((code, out), (Some(1), String::new()));
-    assert!(!nowhere.exists());
-    let ended = ctl(&["recover"]);
-    assert_eq!(ended.status.code(), Some(2));
-    assert!(text(&ended.stderr).contains("--data-dir <DATA_DIR>"));
+    assert!(!missing.exists());
+    let output = ctl(&["recover"]);
+    assert_eq!(output.status.code(), Some(2));
+    assert!(text(&output.stderr).contains("--data-dir <DATA_DIR>"));
 
     // A single-server cluster cannot lose its quorum, so there is nothing to recover.
-    let mut alone = Server::ours();
-    soon(&alone.client_url, &["put", "key", "value"]);
-    alone.kill();
-    let dir = alone.flag("--data-dir");
+    let mut server = Server::single();
+    retry(&server.client_url, &["put", "key", "value"]);
+    server.kill();
+    let dir = server.flag("--data-dir");
     let (code, _, error) = recover(&dir, CONFIRM);
     assert_eq!(code, Some(1));
     assert!(
         error.contains("is already the only voter; there is nothing to recover"),
         "{error}"
     );
-    alone.restart();
-    assert_eq!(soon(&alone.client_url, &["get", "key"]), "key\nvalue\n");
+    server.restart();
+    assert_eq!(retry(&server.client_url, &["get", "key"]), "key\nvalue\n");
 
     // Recovery rejects corrupt files and files in a newer format. Write twice, because a corrupt
     // log record is detected only if a valid record follows it; otherwise it is treated as a torn
     // write.
-    let mut three = Server::three();
-    soon(&three[0].client_url, &["put", "key", "value"]);
-    soon(&three[0].client_url, &["put", "key", "again"]);
-    three.iter_mut().for_each(Server::kill);
-    let dir = three[0].flag("--data-dir");
+    let mut servers = Server::three();
+    retry(&servers[0].client_url, &["put", "key", "value"]);
+    retry(&servers[0].client_url, &["put", "key", "again"]);
+    servers.iter_mut().for_each(Server::kill);
+    let dir = servers[0].flag("--data-dir");
     let files: [(&str, &[usize], i32, &str); 4] = [
         (
             "identity",
@@ -258,30 +263,30 @@ fn unrecoverable_directory_is_reported() {
     ];
     for (file, offsets, code, logged) in files {
         let path = Path::new(&dir).join(file);
-        let sound = fs::read(&path).expect("path should exist");
-        let mut other = sound.clone();
+        let intact = fs::read(&path).expect("path should exist");
+        let mut other = intact.clone();
         for &at in offsets {
             // A checksum byte may already be 99.
-            other[at] = if sound[at] == 99 { 98 } else { 99 };
+            other[at] = if intact[at] == 99 { 98 } else { 99 };
         }
         fs::write(&path, &other).expect("write should succeed");
         let before = contents(Path::new(&dir));
-        for word in [&[][..], CONFIRM] {
-            let (ended, _, error) = recover(&dir, word);
+        for flags in [&[][..], CONFIRM] {
+            let (output, _, error) = recover(&dir, flags);
             assert!(error.contains(logged), "{file}: {error}");
-            assert_eq!(ended, Some(code), "{file}: {error}");
+            assert_eq!(output, Some(code), "{file}: {error}");
         }
         assert_eq!(contents(Path::new(&dir)), before, "{file}");
-        fs::write(&path, sound).expect("write should succeed");
+        fs::write(&path, intact).expect("write should succeed");
     }
     // The store is checked before anything is changed.
     let store = Path::new(&dir).join("state/store.redb");
-    let sound = fs::read(&store).expect("path should exist");
+    let intact = fs::read(&store).expect("path should exist");
     fs::write(&store, "no database at all").expect("write should succeed");
     let (code, _, error) = recover(&dir, CONFIRM);
     assert_eq!(code, Some(3), "{error}");
     assert!(error.contains("store.redb is corrupt"), "{error}");
-    fs::write(&store, sound).expect("write should succeed");
-    let (code, told, _) = recover(&dir, CONFIRM);
-    assert_eq!(code, Some(0), "{told}");
+    fs::write(&store, intact).expect("write should succeed");
+    let (code, report, _) = recover(&dir, CONFIRM);
+    assert_eq!(code, Some(0), "{report}");
 }

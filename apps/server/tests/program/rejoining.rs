@@ -23,7 +23,7 @@ use crate::common::{
     Server, TIMEOUT, disable_elections, free_port, free_url, http, temp_dir, try_http,
     when_available,
 };
-use crate::ctl::{ctl, members, soon, text};
+use crate::ctl::{ctl, members, retry, text};
 use crate::transcript::CHEAP_PASSWORDS;
 
 /// Rejoining needs a stable leader, which a shorter timeout prevents on a busy host.
@@ -60,7 +60,7 @@ fn detach_volume(server: &mut Server) -> TempDir {
 /// Removes everything from the data directory of a stopped server, except its store.
 fn remove_log(server: &Server) {
     let state = data(server).join("state");
-    let aside = server.folder.path().join("state");
+    let aside = server.dir.path().join("state");
     fs::rename(&state, &aside).expect("directory should exist");
     fs::remove_dir_all(data(server)).expect("directory should exist");
     fs::create_dir(data(server)).expect("directory should be created");
@@ -83,12 +83,12 @@ fn attach_volume(server: &mut Server, volume: &TempDir) {
 }
 
 fn put(server: &Server, key: &str) {
-    soon(&server.client_url, &["put", key, "x"]);
+    retry(&server.client_url, &["put", key, "x"]);
 }
 
 fn assert_has(server: &Server, key: &str) {
     assert_eq!(
-        soon(&server.client_url, &["get", key]),
+        retry(&server.client_url, &["get", key]),
         format!("{key}\nx\n")
     );
 }
@@ -96,7 +96,7 @@ fn assert_has(server: &Server, key: &str) {
 /// Waits until the server has caught up with a cluster of `count` voters and no learners.
 fn await_voters(server: &Server, count: usize) {
     until("all members to be voters", || {
-        soon(&server.client_url, &["get", "key"]);
+        retry(&server.client_url, &["get", "key"]);
         let rows = members(&server.client_url);
         server.is_ready() && rows.len() == count && rows.iter().all(|row| row.ends_with("false"))
     });
@@ -104,7 +104,7 @@ fn await_voters(server: &Server, count: usize) {
 
 /// Returns the ID that the cluster of `server` lists for a peer URL.
 fn id_at(server: &Server, url: &str) -> Option<String> {
-    soon(&server.client_url, &["get", "key"]);
+    retry(&server.client_url, &["get", "key"]);
     let rows = members(&server.client_url);
     let row = rows.iter().find(|row| row.contains(url))?;
     row.split(", ").next().map(Into::into)
@@ -145,8 +145,8 @@ fn join(name: &str, member: &Server) -> Server {
 }
 
 /// Grows a cluster from one member to three, as kubeadm does.
-fn grown() -> Vec<Server> {
-    let mut servers = vec![Server::ours_with(&TIMING)];
+fn grow_to_three() -> Vec<Server> {
+    let mut servers = vec![Server::single_with(&TIMING)];
     put(&servers[0], "key");
     for name in ["second", "third"] {
         let server = join(name, &servers[0]);
@@ -159,7 +159,7 @@ fn grown() -> Vec<Server> {
 /// Saves a backup of a cluster in `dir`, and then destroys the cluster. Returns the backup's path.
 fn back_up_and_destroy(servers: &mut [Server], dir: &TempDir) -> String {
     let backup = dir.path().join("backup").display().to_string();
-    soon(&servers[0].client_url, &["snapshot", "save", &backup]);
+    retry(&servers[0].client_url, &["snapshot", "save", &backup]);
     for server in servers {
         detach_volume(server);
     }
@@ -183,55 +183,55 @@ fn restore(server: &mut Server, backup: &str) {
 
 /// Returns a cluster that was restored from a backup.
 fn restored() -> Vec<Server> {
-    let mut three = three();
+    let mut servers = three();
     let dir = temp_dir();
-    let backup = back_up_and_destroy(&mut three, &dir);
-    for server in &mut three {
+    let backup = back_up_and_destroy(&mut servers, &dir);
+    for server in &mut servers {
         restore(server, &backup);
     }
-    seeded(three)
+    seeded(servers)
 }
 
 /// Returns a cluster whose last member has moved, so that its ID does not follow from its flags.
 fn with_moved_member() -> Vec<Server> {
-    let mut three = three();
-    let old = peer_url(&three[2]);
+    let mut servers = three();
+    let old = peer_url(&servers[2]);
     let new = free_url();
-    let id = id_at(&three[0], &old).expect("member should be listed");
-    three[2].kill();
-    let is_moved = || id_at(&three[0], &new).is_some();
-    change_members(&three[0], &["update", &id, "--peer-urls", &new], is_moved);
-    let initial_cluster = three[2].flag("--initial-cluster").replace(&old, &new);
-    three[2].set_flag("--initial-cluster", &initial_cluster);
-    three[2].set_flag("--initial-advertise-peer-urls", &new);
-    three[2].set_flag("--listen-peer-urls", &new);
-    three[2].restart();
-    await_voters(&three[2], 3);
-    three
+    let id = id_at(&servers[0], &old).expect("member should be listed");
+    servers[2].kill();
+    let is_moved = || id_at(&servers[0], &new).is_some();
+    change_members(&servers[0], &["update", &id, "--peer-urls", &new], is_moved);
+    let initial_cluster = servers[2].flag("--initial-cluster").replace(&old, &new);
+    servers[2].set_flag("--initial-cluster", &initial_cluster);
+    servers[2].set_flag("--initial-advertise-peer-urls", &new);
+    servers[2].set_flag("--listen-peer-urls", &new);
+    servers[2].restart();
+    await_voters(&servers[2], 3);
+    servers
 }
 
 /// Checks that the member `index` has the cluster's data, and that its vote counts.
-fn assert_rejoins(three: &mut [Server], index: usize) {
-    assert_has(&three[index], "key");
-    await_voters(&three[index], 3);
-    three[(index + 1) % 3].kill();
-    put(&three[index], "its vote counts");
+fn assert_rejoins(servers: &mut [Server], index: usize) {
+    assert_has(&servers[index], "key");
+    await_voters(&servers[index], 3);
+    servers[(index + 1) % 3].kill();
+    put(&servers[index], "its vote counts");
 }
 
 /// Replaces the last member's volume during a power failure, and boots that member first.
-fn boot_empty_member_first(three: &mut [Server]) {
-    three[0].kill();
-    three[1].kill();
-    detach_volume(&mut three[2]);
-    restart_until_logged(&mut three[2], WAITING);
-    three[0].restart();
-    three[1].restart();
+fn boot_empty_member_first(servers: &mut [Server]) {
+    servers[0].kill();
+    servers[1].kill();
+    detach_volume(&mut servers[2]);
+    restart_until_logged(&mut servers[2], WAITING);
+    servers[0].restart();
+    servers[1].restart();
 }
 
 #[test]
 fn store_of_another_cluster_is_rejected() {
-    let mut moved = Server::ours_with(&TIMING);
-    let other = Server::ours_with(&TIMING);
+    let mut moved = Server::single_with(&TIMING);
+    let other = Server::single_with(&TIMING);
     put(&moved, "foreign");
     put(&other, "key");
     moved.stop();
@@ -241,84 +241,84 @@ fn store_of_another_cluster_is_rejected() {
     assert!(!moved.is_ready());
     assert!(data(&moved).join("state/store.redb").exists());
     put(&other, "still available");
-    assert_eq!(soon(&other.client_url, &["get", "foreign"]), "");
+    assert_eq!(retry(&other.client_url, &["get", "foreign"]), "");
 }
 
 #[test]
 fn first_member_of_grown_cluster_rejoins() {
-    let mut three = grown();
-    three[0].kill();
-    fs::remove_dir_all(data(&three[0])).expect("directory should exist");
-    put(&three[1], "without the first");
-    three[0].restart();
-    assert_has(&three[0], "key");
-    await_voters(&three[0], 3);
+    let mut servers = grow_to_three();
+    servers[0].kill();
+    fs::remove_dir_all(data(&servers[0])).expect("directory should exist");
+    put(&servers[1], "without the first");
+    servers[0].restart();
+    assert_has(&servers[0], "key");
+    await_voters(&servers[0], 3);
 
     // Without its member file, it needs the address of another member.
-    detach_volume(&mut three[0]);
-    let second = peer_url(&three[1]);
-    three[0].set_flag("--join", &second);
-    three[0].restart();
-    assert_rejoins(&mut three, 0);
+    detach_volume(&mut servers[0]);
+    let second = peer_url(&servers[1]);
+    servers[0].set_flag("--join", &second);
+    servers[0].restart();
+    assert_rejoins(&mut servers, 0);
 }
 
 #[test]
 fn first_member_that_bootstrapped_again_stops_and_keeps_its_data() {
-    let mut three = grown();
-    detach_volume(&mut three[0]);
-    three[1].kill();
-    three[2].kill();
-    three[0].restart();
-    put(&three[0], "second cluster");
-    three[1].restart();
-    three[2].restart();
-    assert_eq!(exit_code(&mut three[0]), NEEDS_OPERATOR);
-    assert_has(&three[1], "key");
-    three[1..].iter_mut().for_each(Server::kill);
-    three[0].restart();
-    assert_eq!(exit_code(&mut three[0]), NEEDS_OPERATOR);
-    let marker = format!("{}/duplicate", three[0].flag("--data-dir"));
+    let mut servers = grow_to_three();
+    detach_volume(&mut servers[0]);
+    servers[1].kill();
+    servers[2].kill();
+    servers[0].restart();
+    put(&servers[0], "second cluster");
+    servers[1].restart();
+    servers[2].restart();
+    assert_eq!(exit_code(&mut servers[0]), NEEDS_OPERATOR);
+    assert_has(&servers[1], "key");
+    servers[1..].iter_mut().for_each(Server::kill);
+    servers[0].restart();
+    assert_eq!(exit_code(&mut servers[0]), NEEDS_OPERATOR);
+    let marker = format!("{}/duplicate", servers[0].flag("--data-dir"));
     fs::remove_file(marker).expect("marker should exist");
-    three[0].restart();
-    assert_has(&three[0], "second cluster");
+    servers[0].restart();
+    assert_has(&servers[0], "second cluster");
 }
 
 #[test]
 fn empty_member_rejoins_restored_cluster() {
-    let mut three = restored();
-    detach_volume(&mut three[2]);
-    put(&three[0], "without the last");
-    three[2].restart();
-    assert_rejoins(&mut three, 2);
+    let mut servers = restored();
+    detach_volume(&mut servers[2]);
+    put(&servers[0], "without the last");
+    servers[2].restart();
+    assert_rejoins(&mut servers, 2);
 }
 
 #[test]
 fn empty_member_rejoins_restored_cluster_that_boots_later() {
-    let mut three = restored();
-    boot_empty_member_first(&mut three);
-    assert_rejoins(&mut three, 2);
+    let mut servers = restored();
+    boot_empty_member_first(&mut servers);
+    assert_rejoins(&mut servers, 2);
 }
 
 #[test]
 fn empty_member_takes_the_id_listed_at_its_address() {
-    let mut three = with_moved_member();
-    detach_volume(&mut three[2]);
-    put(&three[0], "without the last");
-    three[2].restart();
-    assert_rejoins(&mut three, 2);
+    let mut servers = with_moved_member();
+    detach_volume(&mut servers[2]);
+    put(&servers[0], "without the last");
+    servers[2].restart();
+    assert_rejoins(&mut servers, 2);
 }
 
 #[test]
 fn empty_member_takes_its_id_from_cluster_that_boots_later() {
-    let mut three = with_moved_member();
-    boot_empty_member_first(&mut three);
-    assert_rejoins(&mut three, 2);
+    let mut servers = with_moved_member();
+    boot_empty_member_first(&mut servers);
+    assert_rejoins(&mut servers, 2);
 }
 
 #[test]
 fn reused_host_does_not_enter_its_former_cluster() {
-    let mut three = with_moved_member();
-    let host = &mut three[2];
+    let mut servers = with_moved_member();
+    let host = &mut servers[2];
     host.kill();
     fs::remove_dir_all(data(host)).expect("directory should exist");
     let alone = format!("m2={}", peer_url(host));
@@ -334,7 +334,7 @@ fn reused_host_does_not_enter_its_former_cluster() {
 
 #[test]
 fn volume_does_not_start_in_a_cluster_with_the_default_token() {
-    let mut server = Server::ours_with(&["--initial-cluster-token", "production"]);
+    let mut server = Server::single_with(&["--initial-cluster-token", "production"]);
     put(&server, "key");
     server.kill();
     let url = free_url();
@@ -348,17 +348,17 @@ fn volume_does_not_start_in_a_cluster_with_the_default_token() {
 
 #[test]
 fn member_with_another_token_takes_no_id() {
-    let mut three = with_moved_member();
-    let id = id_at(&three[0], &peer_url(&three[2])).expect("member should be listed");
-    detach_volume(&mut three[2]);
-    put(&three[0], "without the last");
-    three[2].set_flag("--initial-cluster-token", "another");
-    restart_until_logged(&mut three[2], "has a different --initial-cluster-token");
-    assert!(!three[2].is_ready());
-    three[2].set_flag("--initial-cluster-state", "existing");
-    three[2].restart();
-    assert_eq!(exit_code(&mut three[2]), Some(1));
-    let logged = three[2].logged();
+    let mut servers = with_moved_member();
+    let id = id_at(&servers[0], &peer_url(&servers[2])).expect("member should be listed");
+    detach_volume(&mut servers[2]);
+    put(&servers[0], "without the last");
+    servers[2].set_flag("--initial-cluster-token", "another");
+    restart_until_logged(&mut servers[2], "has a different --initial-cluster-token");
+    assert!(!servers[2].is_ready());
+    servers[2].set_flag("--initial-cluster-state", "existing");
+    servers[2].restart();
+    assert_eq!(exit_code(&mut servers[2]), Some(1));
+    let logged = servers[2].logged();
     assert!(!logged.contains(&format!("as member {id}")), "{logged}");
 }
 
@@ -388,49 +388,49 @@ fn member_added_again_with_its_original_flags_can_be_elected() {
 
 #[test]
 fn replaced_volume_stops_until_it_is_wiped() {
-    let mut three = three();
-    let volume = detach_volume(&mut three[2]);
-    three[2].restart();
-    await_voters(&three[2], 3);
-    attach_volume(&mut three[2], &volume);
-    assert_eq!(exit_code(&mut three[2]), NEEDS_OPERATOR);
-    assert!(three[2].logged().contains("has replaced this one"));
-    detach_volume(&mut three[2]);
-    three[2].restart();
-    assert_rejoins(&mut three, 2);
+    let mut servers = three();
+    let volume = detach_volume(&mut servers[2]);
+    servers[2].restart();
+    await_voters(&servers[2], 3);
+    attach_volume(&mut servers[2], &volume);
+    assert_eq!(exit_code(&mut servers[2]), NEEDS_OPERATOR);
+    assert!(servers[2].logged().contains("has replaced this one"));
+    detach_volume(&mut servers[2]);
+    servers[2].restart();
+    assert_rejoins(&mut servers, 2);
 }
 
 #[test]
 fn wiped_member_rejoins_without_self_healing() {
-    let mut three = Server::three_with_elections(&["--self-healing=false"]);
-    put(&three[0], "key");
-    await_voters(&three[2], 3);
-    detach_volume(&mut three[2]);
-    three[2].restart();
-    assert_rejoins(&mut three, 2);
+    let mut servers = Server::three_with_elections(&["--self-healing=false"]);
+    put(&servers[0], "key");
+    await_voters(&servers[2], 3);
+    detach_volume(&mut servers[2]);
+    servers[2].restart();
+    assert_rejoins(&mut servers, 2);
 }
 
 /// The member that lost its log must not form a majority with a lagging member, because only the
 /// remaining member has all acknowledged writes.
 #[test]
 fn member_that_lost_its_log_does_not_vote() {
-    let mut three = three();
-    three[2].kill();
-    put(&three[1], "newest");
-    three[1].stop();
-    three[0].kill();
-    remove_log(&three[1]);
-    restart_until_logged(&mut three[1], WAITING);
-    restart_until_logged(&mut three[2], "there is no leader");
-    assert!(!three[1].is_ready() && !three[2].is_ready());
-    three[0].restart();
-    assert_has(&three[1], "newest");
-    assert_rejoins(&mut three, 1);
+    let mut servers = three();
+    servers[2].kill();
+    put(&servers[1], "newest");
+    servers[1].stop();
+    servers[0].kill();
+    remove_log(&servers[1]);
+    restart_until_logged(&mut servers[1], WAITING);
+    restart_until_logged(&mut servers[2], "there is no leader");
+    assert!(!servers[1].is_ready() && !servers[2].is_ready());
+    servers[0].restart();
+    assert_has(&servers[1], "newest");
+    assert_rejoins(&mut servers, 1);
 }
 
 #[test]
 fn single_member_that_lost_its_log_is_restored_from_its_store() {
-    let mut single = Server::ours_with(&TIMING);
+    let mut single = Server::single_with(&TIMING);
     put(&single, "key");
     single.stop();
     remove_log(&single);
@@ -472,22 +472,22 @@ fn read_response(mut gateway: TcpStream) -> String {
 
 #[test]
 fn requests_on_a_rejoining_member_wait() {
-    let mut three = three();
-    let clients = three.iter().map(Server::client);
+    let mut servers = three();
+    let clients = servers.iter().map(Server::client);
     let leader = block_on(async {
         disable_elections(clients).await;
-        leader(&three).await
+        leader(&servers).await
     });
     // The member cannot rejoin without the other follower.
     let paused = (leader + 1) % 3;
     let wiped = (leader + 2) % 3;
-    detach_volume(&mut three[wiped]);
-    three[paused].pause();
+    detach_volume(&mut servers[wiped]);
+    servers[paused].pause();
     // The request timeout is derived from this one, and exceeds the timeout of the test.
-    three[wiped].set_flag("--election-timeout", "600000");
-    restart_until_logged(&mut three[wiped], WAITING);
+    servers[wiped].set_flag("--election-timeout", "600000");
+    restart_until_logged(&mut servers[wiped], WAITING);
 
-    let wiped = &three[wiped];
+    let wiped = &servers[wiped];
     let gateway = send_gateway_put(wiped);
     block_on(async {
         let mut client = wiped.kv().await;
@@ -498,7 +498,7 @@ fn requests_on_a_rejoining_member_wait() {
         let put = tokio::spawn(async move { client.put(request).await });
         tokio::task::yield_now().await;
         assert!(http(wiped.address(), "/readyz").starts_with("HTTP/1.1 503"));
-        three[paused].resume();
+        servers[paused].resume();
         put.await.unwrap().expect("write should wait and succeed");
     });
     let response = read_response(gateway);
@@ -523,10 +523,10 @@ fn requests_on_a_member_that_cannot_join_fail() {
 
 #[test]
 fn restore_that_waits_for_a_lost_host_names_the_remedy() {
-    let mut three = three();
+    let mut servers = three();
     let dir = temp_dir();
-    let backup = back_up_and_destroy(&mut three, &dir);
-    let two = &mut three[..2];
+    let backup = back_up_and_destroy(&mut servers, &dir);
+    let two = &mut servers[..2];
     for server in &mut *two {
         restore(server, &backup);
     }
@@ -534,7 +534,7 @@ fn restore_that_waits_for_a_lost_host_names_the_remedy() {
     let members = format!("m0={},m1={}", peer_url(&two[0]), peer_url(&two[1]));
     for server in &mut *two {
         until("the remedy", || {
-            try_http(server.address(), "/health").is_ok_and(|page| page.contains(remedy))
+            try_http(server.address(), "/health").is_ok_and(|response| response.contains(remedy))
         });
     }
     for server in &mut *two {
@@ -547,7 +547,7 @@ fn restore_that_waits_for_a_lost_host_names_the_remedy() {
 }
 
 fn is_ok(address: &str, path: &str) -> bool {
-    try_http(address, path).is_ok_and(|page| page.starts_with("HTTP/1.1 200"))
+    try_http(address, path).is_ok_and(|response| response.starts_with("HTTP/1.1 200"))
 }
 
 /// The polling interval for a state that lasts only briefly.
@@ -555,16 +555,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 #[test]
 fn rejoining_member_is_not_healthy_before_it_votes() {
-    let mut three = seeded(Server::three());
-    let follower = (block_on(leader(&three)) + 1) % 3;
+    let mut servers = seeded(Server::three());
+    let follower = (block_on(leader(&servers)) + 1) % 3;
     // The leader promotes members at its heartbeats, so rare ones delay the promotion.
     let heartbeat = Duration::from_secs(2);
     let election = Duration::from_secs(20);
-    let set_timing = || async { three[0].client().set_timing(heartbeat, election).await };
+    let set_timing = || async { servers[0].client().set_timing(heartbeat, election).await };
     block_on(when_available(set_timing)).expect("timing should be set");
-    detach_volume(&mut three[follower]);
-    three[follower].restart();
-    let server = &three[follower];
+    detach_volume(&mut servers[follower]);
+    servers[follower].restart();
+    let server = &servers[follower];
     let is_healthy = || is_ok(server.address(), "/health");
     let is_serving = || {
         let check = block_on(async {
@@ -592,20 +592,20 @@ fn rejoining_member_is_not_healthy_before_it_votes() {
 
 #[test]
 fn permanent_learner_is_healthy_but_not_ready() {
-    let first = Server::ours();
+    let first = Server::single();
     let url = free_url();
     let add = ["member", "add", "second", "--learner", "--peer-urls", &url];
-    soon(&first.client_url, &add);
+    retry(&first.client_url, &add);
     let learner = Server::joining("second", &url, &first.flag("--initial-cluster"), &[]);
     until("/health", || is_ok(learner.address(), "/health"));
-    soon(&learner.client_url, &["endpoint", "health"]);
+    retry(&learner.client_url, &["endpoint", "health"]);
     assert!(!learner.is_ready());
 }
 
 #[test]
 fn rejoining_member_requires_authentication_for_dashboard_and_status() {
-    let mut three = seeded(Server::three_with(&CHEAP_PASSWORDS));
-    let follower = (block_on(leader(&three)) + 1) % 3;
+    let mut servers = seeded(Server::three_with(&CHEAP_PASSWORDS));
+    let follower = (block_on(leader(&servers)) + 1) % 3;
     // These values delay the transfer of the auth state.
     let large = PutRequest {
         key: "large".into(),
@@ -613,19 +613,19 @@ fn rejoining_member_requires_authentication_for_dashboard_and_status() {
         ..PutRequest::default()
     };
     for _ in 0..8 {
-        let put = || async { three[0].kv().await.put(large.clone()).await };
+        let put = || async { servers[0].kv().await.put(large.clone()).await };
         block_on(when_available(put)).expect("put should succeed");
     }
-    Accounts::at(&three[0].client_url).enable_with_root();
+    Accounts::at(&servers[0].client_url).enable_with_root();
     let dashboard = format!("127.0.0.1:{}", free_port());
-    detach_volume(&mut three[follower]);
-    three[follower].set_flag("--listen-dashboard-urls", &format!("http://{dashboard}"));
-    three[follower].restart();
-    let server = &three[follower];
+    detach_volume(&mut servers[follower]);
+    servers[follower].set_flag("--listen-dashboard-urls", &format!("http://{dashboard}"));
+    servers[follower].restart();
+    let server = &servers[follower];
     let dashboard_rejects = || {
-        let page = try_http(&dashboard, "/about").unwrap_or_default();
-        assert!(!page.starts_with("HTTP/1.1 200"), "{page}");
-        page.starts_with("HTTP/1.1 401")
+        let response = try_http(&dashboard, "/about").unwrap_or_default();
+        assert!(!response.starts_with("HTTP/1.1 200"), "{response}");
+        response.starts_with("HTTP/1.1 401")
     };
     let status_rejects = || {
         let status = block_on(async {
@@ -642,20 +642,20 @@ fn rejoining_member_requires_authentication_for_dashboard_and_status() {
 
 #[test]
 fn restarted_voter_reports_its_status_without_a_quorum() {
-    let mut three = three();
-    three[0].stop();
-    three[1..].iter_mut().for_each(Server::kill);
-    three[0].restart();
-    assert!(soon(&three[0].client_url, &["status"]).contains("no leader"));
+    let mut servers = three();
+    servers[0].stop();
+    servers[1..].iter_mut().for_each(Server::kill);
+    servers[0].restart();
+    assert!(retry(&servers[0].client_url, &["status"]).contains("no leader"));
 }
 
 #[test]
 fn unwritable_member_file_is_reported() {
-    let mut three = three();
-    three[0].stop();
-    fs::remove_file(member_file(&three[0])).expect("file should exist");
+    let mut servers = three();
+    servers[0].stop();
+    fs::remove_file(member_file(&servers[0])).expect("file should exist");
     // This makes the file unwritable even for root.
-    fs::create_dir(data(&three[0]).with_extension("member.tmp")).expect("path should be unused");
-    restart_until_logged(&mut three[0], "data.member");
-    put(&three[0], "later");
+    fs::create_dir(data(&servers[0]).with_extension("member.tmp")).expect("path should be unused");
+    restart_until_logged(&mut servers[0], "data.member");
+    put(&servers[0], "later");
 }

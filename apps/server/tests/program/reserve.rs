@@ -56,7 +56,7 @@ fn deletion(key: &str, range_end: &str) -> DeleteRangeRequest {
 
 /// Deletes a key and removes it from the history by compaction. The transaction includes a
 /// comparison with a large value, which forces the log to grow.
-async fn delete_for_good(kv: &mut KvClient<Channel>, key: &str) {
+async fn delete_and_compact(kv: &mut KvClient<Channel>, key: &str) {
     let other_value = TargetUnion::Value(vec![b'y'; VALUE_BYTES].into());
     let compare = vec![Compare {
         result: CompareResult::NotEqual.into(),
@@ -103,7 +103,7 @@ async fn wait_for_space(kv: &mut KvClient<Channel>) {
 
 #[test]
 fn deletions_and_compactions_work_on_full_disk_across_restarts() {
-    let Some((mut server, disk)) = on_small_disk(Server::ours()) else {
+    let Some((mut server, disk)) = on_small_disk(Server::single()) else {
         return;
     };
     block_on(async {
@@ -123,7 +123,7 @@ fn deletions_and_compactions_work_on_full_disk_across_restarts() {
             .expect_err("put should fail on a full disk");
         assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
         for number in 0..8 {
-            delete_for_good(&mut kv, &format!("key{number:02}")).await;
+            delete_and_compact(&mut kv, &format!("key{number:02}")).await;
         }
         put(&mut kv, "more")
             .await
@@ -134,7 +134,7 @@ fn deletions_and_compactions_work_on_full_disk_across_restarts() {
         put(&mut kv, "more")
             .await
             .expect_err("put should fail on a full disk");
-        delete_for_good(&mut kv, "key08").await;
+        delete_and_compact(&mut kv, "key08").await;
         disk.empty();
         wait_for_space(&mut kv).await;
         assert_eq!(
@@ -144,14 +144,14 @@ fn deletions_and_compactions_work_on_full_disk_across_restarts() {
         );
     });
     // The server accepts puts again before it logs the recovery.
-    for news in ["the disk is full", "disk space is available again"] {
-        until(news, || server.logged().contains(news));
+    for message in ["the disk is full", "disk space is available again"] {
+        until(message, || server.logged().contains(message));
     }
 }
 
 #[test]
 fn deleting_keys_frees_a_full_disk() {
-    let Some((server, _disk)) = on_small_disk(Server::ours_with_long_timeout(&[])) else {
+    let Some((server, _disk)) = on_small_disk(Server::single_with_long_timeout(&[])) else {
         return;
     };
     block_on(async {
@@ -172,7 +172,7 @@ fn deleting_keys_frees_a_full_disk() {
                 .deleted,
             number
         );
-        delete_for_good(&mut kv, "key0").await;
+        delete_and_compact(&mut kv, "key0").await;
         // Log compaction also frees some space, but not enough for these puts. They succeed only if
         // the space used by the deleted keys has also been freed.
         for _ in 0..number / 2 {

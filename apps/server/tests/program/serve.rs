@@ -24,7 +24,7 @@ fn run(args: &[&str]) -> Output {
     output(Command::new(PROGRAM).args(args).stdin(Stdio::null()))
 }
 
-fn fails(args: &[&str], code: i32, text: &str) {
+fn assert_fails(args: &[&str], code: i32, text: &str) {
     let output = run(args);
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(stderr.contains(text), "{args:?}: {stderr}");
@@ -37,9 +37,9 @@ fn value(server: &Server, key: &str) -> Vec<u8> {
         key: Bytes::from(key.to_owned()),
         ..RangeRequest::default()
     };
-    let answer = block_on(async { server.kv().await.range(request).await });
-    let answer = answer.expect("server should respond").into_inner();
-    answer.kvs[0].value.to_vec()
+    let response = block_on(async { server.kv().await.range(request).await });
+    let response = response.expect("server should respond").into_inner();
+    response.kvs[0].value.to_vec()
 }
 
 fn put(key: &str, bytes: usize) -> PutRequest {
@@ -52,7 +52,7 @@ fn put(key: &str, bytes: usize) -> PutRequest {
 
 impl Server {
     fn data_dir(&self) -> String {
-        self.folder.path().join("data").display().to_string()
+        self.dir.path().join("data").display().to_string()
     }
 
     fn terminate(&mut self) -> Option<i32> {
@@ -63,21 +63,21 @@ impl Server {
 
 #[test]
 fn port_in_use_and_locked_directory_are_rejected() {
-    let server = Server::ours();
+    let server = Server::single();
     // The server opens its port before it locks its directory.
-    crate::ctl::soon(&server.client_url, &["get", "key"]);
-    let folder = temp_dir();
-    let fresh = folder.path().join("data").display().to_string();
+    crate::ctl::retry(&server.client_url, &["get", "key"]);
+    let dir = temp_dir();
+    let new_dir = dir.path().join("data").display().to_string();
     let args = [
         "serve",
         "--data-dir",
-        &fresh,
+        &new_dir,
         "--listen-client-urls",
         &server.client_url,
     ];
-    fails(&args, 1, "Address already in use");
+    assert_fails(&args, 1, "Address already in use");
     assert!(
-        !folder.path().join("data").exists(),
+        !dir.path().join("data").exists(),
         "the directory should not exist"
     );
     let client = free_url();
@@ -93,26 +93,26 @@ fn port_in_use_and_locked_directory_are_rejected() {
         &peer,
     ];
     let args = [&args[..], &["--initial-advertise-peer-urls", &peer]].concat();
-    fails(&args, 1, "in use by another process");
+    assert_fails(&args, 1, "in use by another process");
 }
 
 #[test]
 fn bad_usage_exits_with_2() {
-    fails(
+    assert_fails(
         &["serve", "--listen-client-urls", "localhost"],
         2,
         "is not a valid URL",
     );
-    fails(&["serve", "--data-dri", "x"], 2, "--data-dir");
-    fails(&["serve", "-data-dri=x"], 2, "--data-dir");
-    fails(&["serve", "-force-new-cluster"], 2, "`little-raft recover`");
-    fails(
+    assert_fails(&["serve", "--data-dri", "x"], 2, "--data-dir");
+    assert_fails(&["serve", "-data-dri=x"], 2, "--data-dir");
+    assert_fails(&["serve", "-force-new-cluster"], 2, "`little-raft recover`");
+    assert_fails(
         &["serve", "--name", "a", "--initial-cluster", "b=http://h:1"],
         2,
         "no entry for --name \"a\"",
     );
-    let folder = temp_dir();
-    let file = folder.path().join("settings.yml").display().to_string();
+    let dir = temp_dir();
+    let file = dir.path().join("settings.yml").display().to_string();
     let ignored = ["--initial-cluster", "b=http://h:1"];
     let args = [&["serve", "--config-file", &file][..], &ignored].concat();
     for (text, reason) in [
@@ -123,20 +123,20 @@ fn bad_usage_exits_with_2() {
         ("listen-client-urls: localhost", "is not a valid URL"),
     ] {
         std::fs::write(&file, text).expect("path should be writable");
-        fails(&args, 2, reason);
+        assert_fails(&args, 2, reason);
     }
-    fails(&["get"], 2, "<KEY>");
-    fails(&["get", "a", "-w", "table"], 1, "no endpoint responded");
+    assert_fails(&["get"], 2, "<KEY>");
+    assert_fails(&["get", "a", "-w", "table"], 1, "no endpoint responded");
 }
 
 #[test]
 fn unwritable_directory_is_reported() {
-    let folder = temp_dir();
-    let file = folder.path().join("file");
+    let dir = temp_dir();
+    let file = dir.path().join("file");
     std::fs::write(&file, "in the way").expect("file should be writable");
     let client = free_url();
     let inside = file.join("data").display().to_string();
-    fails(
+    assert_fails(
         &[
             "serve",
             "--listen-client-urls",
@@ -151,9 +151,11 @@ fn unwritable_directory_is_reported() {
 
 #[test]
 fn own_environment_variables_override_etcd_variables() {
-    let bad = |ours: Option<&str>, etcds: &str| {
+    let bad = |ours: Option<&str>, etcd_value: &str| {
         let mut command = Command::new(PROGRAM);
-        command.arg("serve").env("ETCD_LISTEN_CLIENT_URLS", etcds);
+        command
+            .arg("serve")
+            .env("ETCD_LISTEN_CLIENT_URLS", etcd_value);
         if let Some(ours) = ours {
             command.env("LITTLE_RAFT_LISTEN_CLIENT_URLS", ours);
         }
@@ -166,7 +168,7 @@ fn own_environment_variables_override_etcd_variables() {
 
 #[test]
 fn sigterm_stops_gracefully_and_keeps_data() {
-    let mut server = Server::ours();
+    let mut server = Server::single();
     block_on(async {
         server
             .kv()
@@ -182,14 +184,14 @@ fn sigterm_stops_gracefully_and_keeps_data() {
 
 #[test]
 fn exit_with_stdin_stops_the_server_when_stdin_is_closed() {
-    let mut server = Server::ours_with(&["--exit-with-stdin"]);
+    let mut server = Server::single_with(&["--exit-with-stdin"]);
     block_on(async { server.channel().await });
     assert_eq!(server.terminate(), Some(0));
     let (stdin, mut parent) = std::io::pipe().expect("pipe should be created");
     server.start_with(|command| command.stdin(stdin));
     writeln!(parent, "ignored").expect("pipe should be writable");
-    let answer = block_on(async { server.kv().await.put(put("key", 3)).await });
-    answer.expect("put should succeed while stdin is open");
+    let response = block_on(async { server.kv().await.put(put("key", 3)).await });
+    response.expect("put should succeed while stdin is open");
     drop(parent);
     until("the server to exit", || server.exit_status().is_some());
     assert_eq!(server.wait().code(), Some(0));
@@ -199,20 +201,20 @@ fn exit_with_stdin_stops_the_server_when_stdin_is_closed() {
 /// standard error is redirected to a file on a full disk.
 #[test]
 fn broken_stderr_does_not_stop_the_server() {
-    let mut server = Server::ours();
+    let mut server = Server::single();
     block_on(async { server.channel().await });
     assert_eq!(server.terminate(), Some(0));
     let (_, closed) = std::io::pipe().expect("pipe should be created");
     server.start_with(|command| command.stderr(closed));
-    let answer = block_on(async { server.kv().await.put(put("key", 3)).await });
-    answer.expect("put should succeed");
+    let response = block_on(async { server.kv().await.put(put("key", 3)).await });
+    response.expect("put should succeed");
     assert_eq!(value(&server, "key"), b"xxx");
     assert_eq!(server.terminate(), Some(0));
 }
 
 #[test]
 fn corrupt_store_exits_with_3() {
-    let mut server = Server::ours();
+    let mut server = Server::single();
     block_on(async {
         server
             .kv()
@@ -222,29 +224,29 @@ fn corrupt_store_exits_with_3() {
             .expect("put should succeed")
     });
     assert_eq!(server.terminate(), Some(0));
-    let path = server.folder.path().join("data/state/store.redb");
-    let whole = std::fs::read(&path).expect("store should be readable");
-    let mut stored = whole.clone();
+    let path = server.dir.path().join("data/state/store.redb");
+    let expected = std::fs::read(&path).expect("store should be readable");
+    let mut stored = expected.clone();
     let needle = [b'x'; 100];
-    let places: Vec<usize> = (0..stored.len() - 100)
+    let offsets: Vec<usize> = (0..stored.len() - 100)
         .filter(|at| stored[*at..*at + 100] == needle)
         .collect();
-    assert!(!places.is_empty());
-    places.iter().for_each(|at| stored[*at] ^= 1);
+    assert!(!offsets.is_empty());
+    offsets.iter().for_each(|at| stored[*at] ^= 1);
     std::fs::write(&path, stored).expect("file should be writable");
     let args = server.args();
     let args: Vec<&str> = args.iter().map(|arg| &arg[..]).collect();
-    let damaged = format!("the store {} is corrupt", path.display());
-    fails(&args, 3, &damaged);
-    fails(&args, 3, "restore a backup");
-    std::fs::write(&path, whole).expect("file should be writable");
+    let message = format!("the store {} is corrupt", path.display());
+    assert_fails(&args, 3, &message);
+    assert_fails(&args, 3, "restore a backup");
+    std::fs::write(&path, expected).expect("file should be writable");
     server.restart();
     assert_eq!(value(&server, "key"), vec![b'x'; 3000]);
 }
 
 #[test]
 fn quota_rejects_puts_but_allows_other_requests() {
-    let server = Server::ours_with(&["--quota-backend-bytes", "100000"]);
+    let server = Server::single_with(&["--quota-backend-bytes", "100000"]);
     block_on(async {
         let mut kv = server.kv().await;
         let mut rejected = None;
@@ -332,7 +334,7 @@ fn quota_rejects_puts_but_allows_other_requests() {
 /// If the server accepted such a request, every replica would crash on every start.
 #[test]
 fn too_deeply_nested_transaction_is_rejected() {
-    let server = Server::ours();
+    let server = Server::single();
     let nested = |depth: usize| {
         (0..depth).fold(TxnRequest::default(), |txn, _| TxnRequest {
             success: vec![RequestOp {
@@ -345,8 +347,8 @@ fn too_deeply_nested_transaction_is_rejected() {
         let mut kv = server.kv().await;
         let mut rejected = 0;
         for depth in 40..60 {
-            let answer = kv.txn(nested(depth)).await;
-            rejected += usize::from(answer.is_err());
+            let response = kv.txn(nested(depth)).await;
+            rejected += usize::from(response.is_err());
             let stored = kv.put(put("after", 1)).await;
             stored.unwrap_or_else(|status| panic!("after {depth} levels: {status}"));
         }
@@ -357,8 +359,8 @@ fn too_deeply_nested_transaction_is_rejected() {
 /// Returns the active alarms. `etcdctl endpoint health` sends the same request.
 async fn alarms(server: &Server) -> Vec<AlarmType> {
     let mut client = MaintenanceClient::new(server.channel().await);
-    let answer = client.alarm(AlarmRequest::default()).await;
-    let alarms = answer
+    let response = client.alarm(AlarmRequest::default()).await;
+    let alarms = response
         .expect("alarm request should succeed")
         .into_inner()
         .alarms;
@@ -367,7 +369,7 @@ async fn alarms(server: &Server) -> Vec<AlarmType> {
 
 #[test]
 fn http_endpoints_and_unknown_methods_respond() {
-    let server = Server::ours();
+    let server = Server::single();
     // A server is healthy if it has a leader. A successful write proves that there is one.
     block_on(async { server.kv().await.put(put("key", 1)).await }).expect("put should succeed");
     let health = http(server.address(), "/health");
@@ -409,7 +411,7 @@ fn http_endpoints_and_unknown_methods_respond() {
 /// The HTTP/2 connection preface, followed by an empty SETTINGS frame.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
-fn sends(server: &Server, bytes: &[u8]) -> TcpStream {
+fn connect_and_send(server: &Server, bytes: &[u8]) -> TcpStream {
     let mut stream =
         TcpStream::connect(server.address()).expect("server should accept connections");
     stream
@@ -421,25 +423,25 @@ fn sends(server: &Server, bytes: &[u8]) -> TcpStream {
 
 #[test]
 fn garbage_on_client_port_does_not_affect_other_clients() {
-    let mut server = Server::ours();
+    let mut server = Server::single();
     block_on(server.kv());
     // The header of this HTTP/2 frame declares a length of 16 MB. The server must respond with
     // GOAWAY and FRAME_SIZE_ERROR.
     let oversized = [PREFACE, b"\xff\xff\xff\0\0\0\0\0\x01"].concat();
-    let mut stream = sends(&server, &oversized);
-    let mut answer = Vec::new();
+    let mut stream = connect_and_send(&server, &oversized);
+    let mut response = Vec::new();
     // The connection may end with a reset, since the server did not read everything.
-    drop(stream.read_to_end(&mut answer));
+    drop(stream.read_to_end(&mut response));
     let goaway = b"\x07\0\0\0\0\0";
     let frame_size_error = b"\0\0\0\x06";
-    let at = answer.windows(6).position(|bytes| bytes == goaway);
-    let logged = at.map(|at| &answer[at + 10..at + 14]);
-    assert_eq!(logged, Some(&frame_size_error[..]), "{answer:?}");
+    let at = response.windows(6).position(|bytes| bytes == goaway);
+    let logged = at.map(|at| &response[at + 10..at + 14]);
+    assert_eq!(logged, Some(&frame_size_error[..]), "{response:?}");
     // These bytes are not an HTTP request.
-    let mut stream = sends(&server, b"\0\xff\x13garbage\r\n\r\n");
-    let mut answer = String::new();
-    drop(stream.read_to_string(&mut answer));
-    assert!(answer.starts_with("HTTP/1.1 400"), "{answer:?}");
+    let mut stream = connect_and_send(&server, b"\0\xff\x13garbage\r\n\r\n");
+    let mut response = String::new();
+    drop(stream.read_to_string(&mut response));
+    assert!(response.starts_with("HTTP/1.1 400"), "{response:?}");
     // Leave several incomplete requests open. The test then sends the rest of one request a byte at
     // a time, interleaved with the writes of a well-behaved client.
     let half_sent = [
@@ -447,31 +449,28 @@ fn garbage_on_client_port_does_not_affect_other_clients() {
         &PREFACE[..20],
         &oversized[..PREFACE.len() + 4],
     ];
-    let held = half_sent.map(|bytes| sends(&server, bytes));
-    let mut dripping = sends(&server, &[]);
+    let connections = half_sent.map(|bytes| connect_and_send(&server, bytes));
+    let mut slow = connect_and_send(&server, &[]);
     let request = b"GET /health HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n";
     block_on(async {
         let mut kv = server.kv().await;
         for (number, byte) in request.iter().enumerate() {
-            dripping
-                .write_all(&[*byte])
-                .expect("request should be sent");
+            slow.write_all(&[*byte]).expect("request should be sent");
             let put = kv.put(put(&format!("key{number}"), 1)).await;
             put.expect("put should succeed despite other connections");
         }
     });
-    let mut answer = String::new();
-    dripping
-        .read_to_string(&mut answer)
+    let mut response = String::new();
+    slow.read_to_string(&mut response)
         .expect("server should respond");
     assert!(
-        answer.starts_with("HTTP/1.1 200"),
-        "a slow request should succeed: {answer}"
+        response.starts_with("HTTP/1.1 200"),
+        "a slow request should succeed: {response}"
     );
     for number in 0..request.len() {
         assert_eq!(value(&server, &format!("key{number}")), b"x");
     }
-    drop(held);
+    drop(connections);
     assert_eq!(server.terminate(), Some(0));
 }
 
@@ -535,7 +534,7 @@ fn message(message: &impl Message) -> Vec<u8> {
 /// to process. This must not affect other requests on the same connection.
 #[test]
 fn mass_cancellation_does_not_affect_other_requests() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(server.kv());
     let head = head("/etcdserverpb.KV/Put");
     let mut sent = PREFACE.to_vec();
@@ -545,13 +544,13 @@ fn mass_cancellation_does_not_affect_other_requests() {
         let cancel = 8_u32.to_be_bytes();
         sent.extend(frame(RST_STREAM, 0, stream, &cancel));
     }
-    let mut stream = sends(&server, &sent);
+    let mut stream = connect_and_send(&server, &sent);
     stream
         .write_all(&frame(DATA, END_STREAM, 1, &message(&put("key", 3))))
         .expect("request should be sent");
     let mut frames = std::iter::from_fn(|| next_frame(&mut stream));
-    let answer = frames.find(|(kind, _)| [HEADERS, GOAWAY].contains(kind));
-    assert_eq!(answer, Some((HEADERS, 1)));
+    let response = frames.find(|(kind, _)| [HEADERS, GOAWAY].contains(kind));
+    assert_eq!(response, Some((HEADERS, 1)));
     assert_eq!(value(&server, "key"), b"xxx");
 }
 
@@ -561,7 +560,7 @@ fn mass_cancellation_does_not_affect_other_requests() {
 fn unread_responses_are_bounded() {
     const MEGABYTES: usize = 10;
     const CALLS: u32 = 60;
-    let server = Server::ours_with_long_timeout(&[]);
+    let server = Server::single_with_long_timeout(&[]);
     block_on(async {
         let mut kv = server.kv().await;
         for number in 0..MEGABYTES {
@@ -581,19 +580,20 @@ fn unread_responses_are_bounded() {
         sent.extend(frame(HEADERS, END_HEADERS, stream, &head));
         sent.extend(frame(DATA, END_STREAM, stream, &message));
     }
-    let mut stream = sends(&server, &sent);
+    let mut stream = connect_and_send(&server, &sent);
     // Wait for the first response before shortening the timeout, because a busy host may take
     // longer than that to prepare it.
     let first = std::iter::from_fn(|| next_frame(&mut stream)).find(|(kind, _)| *kind == HEADERS);
     first.expect("server should respond");
-    let silence = Some(Duration::from_secs(2));
+    let timeout = Some(Duration::from_secs(2));
     stream
-        .set_read_timeout(silence)
+        .set_read_timeout(timeout)
         .expect("timeout should be set");
-    let made = std::iter::from_fn(|| next_frame(&mut stream)).filter(|(kind, _)| *kind == HEADERS);
-    let made = 1 + made.count();
-    println!("{made} responses of {MEGABYTES} MB were prepared in advance");
-    assert!(made <= 16, "{made} responses");
+    let responses =
+        std::iter::from_fn(|| next_frame(&mut stream)).filter(|(kind, _)| *kind == HEADERS);
+    let responses = 1 + responses.count();
+    println!("{responses} responses of {MEGABYTES} MB were prepared in advance");
+    assert!(responses <= 16, "{responses} responses");
     // A client that does read gets all of its responses.
     block_on(async {
         let kv = server.kv().await;
@@ -604,18 +604,18 @@ fn unread_responses_are_bounded() {
             reads.spawn(async move { kv.range(all).await });
         }
         while let Some(read) = reads.join_next().await {
-            let answer = read
+            let response = read
                 .expect("task should not panic")
                 .expect("request should succeed");
-            assert_eq!(answer.into_inner().kvs.len(), MEGABYTES);
+            assert_eq!(response.into_inner().kvs.len(), MEGABYTES);
         }
     });
 }
 
 #[test]
-fn the_client_fails_over_between_endpoints() {
-    let server = Server::ours();
-    crate::ctl::soon(&server.client_url, &["get", "key"]);
+fn client_fails_over_between_endpoints() {
+    let server = Server::single();
+    crate::ctl::retry(&server.client_url, &["get", "key"]);
     let endpoints = format!("127.0.0.1:{},{}", free_port(), server.address());
     let put = run(&["--endpoints", &endpoints, "put", "key", "value"]);
     assert_eq!(String::from_utf8_lossy(&put.stdout), "OK\n");

@@ -14,13 +14,13 @@ use tonic::transport::Channel;
 use crate::common::timeouts::block_on;
 use crate::common::watches::Watches;
 use crate::common::{Server, http, when_available};
-use crate::ctl::{self, members, soon};
+use crate::ctl::{self, members, retry};
 
 const KILLS: usize = 3;
 const LARGE: usize = 40;
 /// How long to wait for a response. A member that serves stale state would respond within this
 /// time.
-const SILENCE: Duration = Duration::from_millis(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Performs a serializable read. It times out until the member has caught up.
 async fn read_local(channel: Channel) -> RangeResponse {
@@ -30,8 +30,10 @@ async fn read_local(channel: Channel) -> RangeResponse {
         ..RangeRequest::default()
     };
     let read = || async { KvClient::new(channel.clone()).range(request.clone()).await };
-    let answer = when_available(read).await;
-    answer.expect("read should eventually succeed").into_inner()
+    let response = when_available(read).await;
+    response
+        .expect("read should eventually succeed")
+        .into_inner()
 }
 
 /// Watches all keys without a start revision, and returns the revision at which the watch starts.
@@ -62,14 +64,14 @@ async fn send_request(channel: Channel) -> (RangeResponse, Watches, i64) {
 
 /// Starts the last member while the other members are paused, sends it a read and a watch request,
 /// and then resumes the other members.
-async fn query_first(three: &mut [Server]) -> (RangeResponse, Watches, i64) {
-    three[..2].iter().for_each(|server| server.pause());
-    three[2].restart();
-    let mut pending = pin!(send_request(three[2].channel().await));
-    let early = timeout(SILENCE, &mut pending).await;
-    let address = three[2].address();
+async fn query_first(servers: &mut [Server]) -> (RangeResponse, Watches, i64) {
+    servers[..2].iter().for_each(|server| server.pause());
+    servers[2].restart();
+    let mut pending = pin!(send_request(servers[2].channel().await));
+    let early = timeout(RESPONSE_TIMEOUT, &mut pending).await;
+    let address = servers[2].address();
     let live = http(address, "/livez");
-    three[..2].iter().for_each(|server| server.resume());
+    servers[..2].iter().for_each(|server| server.resume());
     assert!(live.starts_with("HTTP/1.1 200"), "{live}");
     match early {
         Ok(early) => early,
@@ -79,28 +81,28 @@ async fn query_first(three: &mut [Server]) -> (RangeResponse, Watches, i64) {
 
 /// Writes the key, and returns the revision.
 fn write(endpoints: &str, value: &str) -> i64 {
-    soon(endpoints, &["put", "key", value]);
+    retry(endpoints, &["put", "key", value]);
     ctl::revision(endpoints)
 }
 
 #[test]
 fn restarted_member_serves_no_stale_reads_or_watches() {
-    let mut three = Server::three_with_elections(&[]);
-    let others = [&three[0].client_url[..], &three[1].client_url].join(",");
-    soon(&three[2].client_url, &["put", "key", "0"]);
+    let mut servers = Server::three_with_elections(&[]);
+    let others = [&servers[0].client_url[..], &servers[1].client_url].join(",");
+    retry(&servers[2].client_url, &["put", "key", "0"]);
     for kill in 1..=KILLS {
-        three[2].kill();
+        servers[2].kill();
         let value = kill.to_string();
         let written = write(&others, &value);
         block_on(async {
-            let (read, mut watches, start_revision) = query_first(&mut three).await;
+            let (read, mut watches, start_revision) = query_first(&mut servers).await;
             let read = read.kvs.first().map(|kv| kv.value.clone());
             assert_eq!(read, Some(value.into()));
             assert!(
                 start_revision >= written,
                 "watch started at {start_revision}, before revision {written}"
             );
-            soon(&others, &["put", "next", "x"]);
+            retry(&others, &["put", "next", "x"]);
             let events = watches.next().await.events;
             let first = events[0].kv.as_ref().expect("event should have a key");
             assert_eq!(first.key, "next");
@@ -110,12 +112,12 @@ fn restarted_member_serves_no_stale_reads_or_watches() {
 
 #[test]
 fn readded_wiped_member_never_returns_empty_state() {
-    let mut three = Server::three_with_elections(&[]);
-    let others = [&three[0].client_url[..], &three[1].client_url].join(",");
+    let mut servers = Server::three_with_elections(&[]);
+    let others = [&servers[0].client_url[..], &servers[1].client_url].join(",");
     // Write large values first, so that the key written after them takes longer to reach the
     // restarted member.
     block_on(async {
-        let kv = three[0].kv().await;
+        let kv = servers[0].kv().await;
         for number in 0..LARGE {
             let put = PutRequest {
                 key: format!("large{number}").into(),
@@ -127,24 +129,24 @@ fn readded_wiped_member_never_returns_empty_state() {
         }
     });
     let written = write(&others, "x");
-    let peer = three[2].flag("--listen-peer-urls");
-    let data = three[2].flag("--data-dir");
+    let peer = servers[2].flag("--listen-peer-urls");
+    let data = servers[2].flag("--data-dir");
     let is_known = || members(&others).iter().any(|row| row.contains("m2"));
     until("the last member to be listed", is_known);
-    three[2].kill();
+    servers[2].kill();
     let list = members(&others);
     let row = list.iter().find(|row| row.contains(&peer));
     let id = row.and_then(|row| row.split(", ").next());
-    soon(
+    retry(
         &others,
         &["member", "remove", id.expect("member should be listed")],
     );
     fs::remove_dir_all(&data).expect("path should exist");
-    soon(&others, &["member", "add", "m2", "--peer-urls", &peer]);
-    three[2].set_flag("--initial-cluster-state", "existing");
-    three[2].restart();
+    retry(&others, &["member", "add", "m2", "--peer-urls", &peer]);
+    servers[2].set_flag("--initial-cluster-state", "existing");
+    servers[2].restart();
     let (read, _, start_revision) =
-        block_on(async { send_request(three[2].channel().await).await });
+        block_on(async { send_request(servers[2].channel().await).await });
     assert_eq!(read.count, 1, "{read:?}");
     assert!(
         start_revision >= written,

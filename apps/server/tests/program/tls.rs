@@ -14,19 +14,19 @@ use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, Stream
 
 use crate::accounts::{Accounts, ROOT};
 use crate::common::{Server, free_port, free_url, temp_dir};
-use crate::ctl::{ctl, soon, text};
+use crate::ctl::{ctl, retry, text};
 
 fn name(path: &Path) -> &str {
     path.to_str().expect("value should be UTF-8")
 }
 
 /// Starts a server that requires client certificates signed by `authority`.
-fn server(own: &Issued, authority: &Authority) -> Server {
-    Server::ours_with(&[
+fn server(certificate: &Issued, authority: &Authority) -> Server {
+    Server::single_with(&[
         "--cert-file",
-        name(&own.certificate),
+        name(&certificate.certificate),
         "--key-file",
-        name(&own.key),
+        name(&certificate.key),
         "--trusted-ca-file",
         name(&authority.certificate()),
         "--client-cert-auth",
@@ -34,11 +34,20 @@ fn server(own: &Issued, authority: &Authority) -> Server {
 }
 
 /// Puts a key and returns the command's output or error.
-fn put(server: &Server, authority: &Authority, own: Option<&Issued>) -> Result<String, String> {
+fn put(
+    server: &Server,
+    authority: &Authority,
+    certificate: Option<&Issued>,
+) -> Result<String, String> {
     let ca = authority.certificate();
     let mut flags = vec!["--endpoints", &server.client_url, "--cacert", name(&ca)];
-    if let Some(own) = own {
-        flags.extend(["--cert", name(&own.certificate), "--key", name(&own.key)]);
+    if let Some(certificate) = certificate {
+        flags.extend([
+            "--cert",
+            name(&certificate.certificate),
+            "--key",
+            name(&certificate.key),
+        ]);
     }
     let output = ctl(&[&flags[..], &["put", "key", "x"]].concat());
     if output.status.success() {
@@ -49,21 +58,21 @@ fn put(server: &Server, authority: &Authority, own: Option<&Issued>) -> Result<S
 }
 
 /// Waits until the server has a leader.
-fn serves(server: &Server, authority: &Authority, client: &Issued) {
+fn wait_until_serving(server: &Server, authority: &Authority, client: &Issued) {
     until("a put", || put(server, authority, Some(client)).is_ok());
 }
 
 #[test]
 fn invalid_client_certificates_are_rejected_with_a_reason() {
-    let folder = temp_dir();
-    let authority = Authority::new(&folder.path().join("ours"));
-    let foreign = Authority::new(&folder.path().join("theirs"));
+    let dir = temp_dir();
+    let authority = Authority::new(&dir.path().join("ours"));
+    let foreign = Authority::new(&dir.path().join("theirs"));
     let server = server(&authority.issue("server"), &authority);
     // An idle connection must not block other handshakes.
     let address = server.client_url.trim_start_matches("https://");
     until("the port", || TcpStream::connect(address).is_ok());
     let _silent = TcpStream::connect(address);
-    serves(&server, &authority, &authority.issue("client"));
+    wait_until_serving(&server, &authority, &authority.issue("client"));
     let cases = [
         (
             None,
@@ -95,13 +104,13 @@ fn invalid_client_certificates_are_rejected_with_a_reason() {
 
 #[test]
 fn client_explains_why_server_is_untrusted() {
-    let folder = temp_dir();
-    let authority = Authority::new(&folder.path().join("ours"));
-    let foreign = Authority::new(&folder.path().join("theirs"));
+    let dir = temp_dir();
+    let authority = Authority::new(&dir.path().join("ours"));
+    let foreign = Authority::new(&dir.path().join("theirs"));
     let client = authority.issue("client");
-    let own = authority.issue("server");
-    let server = server(&own, &authority);
-    serves(&server, &authority, &client);
+    let certificate = authority.issue("server");
+    let server = server(&certificate, &authority);
+    wait_until_serving(&server, &authority, &client);
     let rejected =
         put(&server, &foreign, Some(&client)).expect_err("unknown CA should be rejected");
     assert!(
@@ -115,8 +124,8 @@ fn client_explains_why_server_is_untrusted() {
     let plain = server.client_url.replace("https://", "http://");
     let rejected = text(&ctl(&["--endpoints", &plain, "put", "key", "x"]).stderr);
     assert!(rejected.contains("must start with https://"), "{rejected}");
-    let plain = Server::ours();
-    soon(&plain.client_url, &["put", "key", "x"]);
+    let plain = Server::single();
+    retry(&plain.client_url, &["put", "key", "x"]);
     let secure = plain.client_url.replace("http://", "https://");
     let rejected = text(&ctl(&["--endpoints", &secure, "put", "key", "x"]).stderr);
     assert!(rejected.contains("connect with http://"), "{rejected}");
@@ -124,16 +133,16 @@ fn client_explains_why_server_is_untrusted() {
 
 #[test]
 fn replaced_certificates_apply_to_new_connections() {
-    let folder = temp_dir();
-    let before = Authority::new(&folder.path().join("before"));
-    let own = before.issue("server");
-    let server = server(&own, &before);
-    serves(&server, &before, &before.issue("client"));
-    let after = Authority::new(&folder.path().join("after"));
+    let dir = temp_dir();
+    let before = Authority::new(&dir.path().join("before"));
+    let certificate = before.issue("server");
+    let server = server(&certificate, &before);
+    wait_until_serving(&server, &before, &before.issue("client"));
+    let after = Authority::new(&dir.path().join("after"));
     let new = after.issue("server");
     for (new, old) in [
-        (&new.certificate, &own.certificate),
-        (&new.key, &own.key),
+        (&new.certificate, &certificate.certificate),
+        (&new.key, &certificate.key),
         (&after.certificate(), &before.certificate()),
     ] {
         fs::copy(new, old).expect("path should be writable");
@@ -144,23 +153,23 @@ fn replaced_certificates_apply_to_new_connections() {
 
 #[test]
 fn revoked_certificate_is_rejected() {
-    let folder = temp_dir();
-    let authority = Authority::new(&folder.path().join("ours"));
+    let dir = temp_dir();
+    let authority = Authority::new(&dir.path().join("ours"));
     let [ann, eve] = ["ann", "eve"].map(|name| authority.issue(name));
     let list = authority.revoke(&[]);
-    let own = authority.issue("server");
+    let certificate = authority.issue("server");
     let ca = authority.certificate();
-    let server = Server::ours_with(&[
+    let server = Server::single_with(&[
         "--cert-file",
-        name(&own.certificate),
+        name(&certificate.certificate),
         "--key-file",
-        name(&own.key),
+        name(&certificate.key),
         "--trusted-ca-file",
         name(&ca),
         "--client-crl-file",
         name(&list),
     ]);
-    serves(&server, &authority, &eve);
+    wait_until_serving(&server, &authority, &eve);
     authority.revoke(&[&eve]);
     put(&server, &authority, Some(&eve)).expect_err("revoked certificate should be rejected");
     until("the reason", || server.logged().contains("Revoked"));
@@ -172,20 +181,20 @@ fn revoked_certificate_is_rejected() {
 
 #[test]
 fn auto_tls_certificate_can_be_trusted_by_clients() {
-    let server = Server::ours_with(&["--auto-tls"]);
-    let made = server.folder.path().join("data/fixtures/client/cert.pem");
+    let server = Server::single_with(&["--auto-tls"]);
+    let generated = server.dir.path().join("data/fixtures/client/cert.pem");
     let with = |flags: &[&str]| {
         let endpoints = ["--endpoints", &server.client_url];
         ctl(&[&endpoints[..], flags, &["put", "key", "x"]].concat())
     };
     until("a put", || {
-        with(&["--cacert", name(&made)]).status.success()
+        with(&["--cacert", name(&generated)]).status.success()
     });
     assert!(with(&["--insecure-skip-tls-verify"]).status.success());
     let rejected = text(&with(&[]).stderr);
     assert!(rejected.contains("UnknownIssuer"), "{rejected}");
-    let page = page(&server, &made, "/version");
-    assert!(page.contains("etcdserver"), "{page}");
+    let response = https_get(&server, &generated, "/version");
+    assert!(response.contains("etcdserver"), "{response}");
 }
 
 /// etcd supports TLS and plaintext on the same port, so that a running cluster can migrate to TLS.
@@ -198,28 +207,28 @@ fn one_port_serves_both_tls_and_plaintext() {
         format!("http://{address},https://{address}"),
         format!("unix://{0},unixs://{0}", path.display()),
     ];
-    let mut server = Server::ours_with(&["--auto-tls"]);
+    let mut server = Server::single_with(&["--auto-tls"]);
     server.kill();
     server.set_flag("--listen-client-urls", &urls.join(","));
     server.restart();
-    let made = server.folder.path().join("data/fixtures/client/cert.pem");
-    soon(&format!("http://{address}"), &["put", "key", "x"]);
-    soon(&format!("unix://{}", path.display()), &["get", "key"]);
+    let generated = server.dir.path().join("data/fixtures/client/cert.pem");
+    retry(&format!("http://{address}"), &["put", "key", "x"]);
+    retry(&format!("unix://{}", path.display()), &["get", "key"]);
     let secure = format!("https://{address}");
-    let got = ctl(&[
+    let output = ctl(&[
         "--endpoints",
         &secure,
         "--cacert",
-        name(&made),
+        name(&generated),
         "get",
         "key",
     ]);
-    assert_eq!(text(&got.stdout), "key\nx\n", "{got:?}");
+    assert_eq!(text(&output.stdout), "key\nx\n", "{output:?}");
 }
 
 /// Sends an HTTPS GET request and returns the response.
 #[allow(deprecated, reason = "the server uses the same crypto provider")]
-fn page(server: &Server, authority: &Path, path: &str) -> String {
+fn https_get(server: &Server, authority: &Path, path: &str) -> String {
     let mut roots = RootCertStore::empty();
     let root = CertificateDer::from_pem_file(authority).expect("certificate should parse");
     roots.add(root).expect("certificate should be a valid root");
@@ -238,24 +247,24 @@ fn page(server: &Server, authority: &Path, path: &str) -> String {
     stream
         .write_all(request.as_bytes())
         .expect("request should be sent");
-    let mut answer = String::new();
+    let mut response = String::new();
     stream
-        .read_to_string(&mut answer)
+        .read_to_string(&mut response)
         .expect("server should respond");
-    answer
+    response
 }
 
 #[test]
 fn peers_and_joining_members_use_tls() {
-    let folder = temp_dir();
-    let authority = Authority::new(folder.path());
-    let own = authority.issue("member");
+    let dir = temp_dir();
+    let authority = Authority::new(dir.path());
+    let certificate = authority.issue("member");
     let ca = authority.certificate();
     let files = [
         "--peer-cert-file",
-        name(&own.certificate),
+        name(&certificate.certificate),
         "--peer-key-file",
-        name(&own.key),
+        name(&certificate.key),
         "--peer-trusted-ca-file",
         name(&ca),
     ];
@@ -274,18 +283,18 @@ fn peers_and_joining_members_use_tls() {
         name(&ca),
     ];
     for flags in [&files[..], &separate, &["--peer-auto-tls"]] {
-        let three = Server::three_with(flags);
-        soon(&three[0].client_url, &["put", "key", "x"]);
-        assert_eq!(soon(&three[1].client_url, &["get", "key"]), "key\nx\n");
+        let servers = Server::three_with(flags);
+        retry(&servers[0].client_url, &["put", "key", "x"]);
+        assert_eq!(retry(&servers[1].client_url, &["get", "key"]), "key\nx\n");
         let peer_url = format!("https://127.0.0.1:{}", free_port());
         let plain = peer_url.replace("https://", "http://");
         // Members use TLS regardless of the scheme given here.
         let add = ["member", "add", "m3", "--peer-urls", &plain];
-        soon(&three[0].client_url, &add);
-        let members = three[0].flag("--initial-cluster");
+        retry(&servers[0].client_url, &add);
+        let members = servers[0].flag("--initial-cluster");
         let fourth = Server::joining("m3", &peer_url, &members, flags);
-        assert_eq!(soon(&fourth.client_url, &["get", "key"]), "key\nx\n");
-        let listed = soon(&fourth.client_url, &["member", "list"]);
+        assert_eq!(retry(&fourth.client_url, &["get", "key"]), "key\nx\n");
+        let listed = retry(&fourth.client_url, &["member", "list"]);
         assert_eq!(listed.matches("https://").count(), 4, "{listed}");
     }
 }
@@ -302,11 +311,11 @@ fn accounts(server: &mut Server) -> Accounts {
 
 #[test]
 fn certificate_common_name_identifies_the_user() {
-    let folder = temp_dir();
-    let authority = Authority::new(&folder.path().join("ours"));
+    let dir = temp_dir();
+    let authority = Authority::new(&dir.path().join("ours"));
     let mut server = server(&authority.issue("server"), &authority);
     let [root, ann, nobody] = ["root", "ann", "nobody"].map(|name| authority.issue(name));
-    serves(&server, &authority, &root);
+    wait_until_serving(&server, &authority, &root);
     let accounts = accounts(&mut server);
     accounts.add_user("ann", None);
     accounts.add_role("reader");
@@ -314,10 +323,15 @@ fn certificate_common_name_identifies_the_user() {
     accounts.grant("ann", "reader");
     accounts.enable_with_root();
     let ca = authority.certificate();
-    let by = |own: &Issued, args: &[&str]| {
+    let by = |certificate: &Issued, args: &[&str]| {
         let connection = ["--endpoints", &server.client_url, "--cacert", name(&ca)];
-        let own = ["--cert", name(&own.certificate), "--key", name(&own.key)];
-        let output = ctl(&[&connection, &own, args].concat());
+        let certificate = [
+            "--cert",
+            name(&certificate.certificate),
+            "--key",
+            name(&certificate.key),
+        ];
+        let output = ctl(&[&connection, &certificate, args].concat());
         if output.status.success() {
             Ok(())
         } else {
@@ -326,42 +340,42 @@ fn certificate_common_name_identifies_the_user() {
     };
     assert_eq!(by(&root, &["put", "key", "1"]), Ok(()));
     assert_eq!(by(&ann, &["get", "key"]), Ok(()));
-    for (who, args) in [(&ann, &["put", "key", "2"][..]), (&nobody, &["get", "key"])] {
-        let rejected = by(who, args).expect_err("request should be denied");
+    for (user, args) in [(&ann, &["put", "key", "2"][..]), (&nobody, &["get", "key"])] {
+        let rejected = by(user, args).expect_err("request should be denied");
         assert!(rejected.contains("permission denied"), "{rejected}");
     }
 }
 
 #[test]
 fn certificate_identifies_no_user_without_client_cert_auth() {
-    let folder = temp_dir();
-    let authority = Authority::new(folder.path());
-    let [own, root] = ["server", "root"].map(|name| authority.issue(name));
+    let dir = temp_dir();
+    let authority = Authority::new(dir.path());
+    let [certificate, root] = ["server", "root"].map(|name| authority.issue(name));
     let ca = authority.certificate();
-    let mut server = Server::ours_with(&[
+    let mut server = Server::single_with(&[
         "--cert-file",
-        name(&own.certificate),
+        name(&certificate.certificate),
         "--key-file",
-        name(&own.key),
+        name(&certificate.key),
         "--trusted-ca-file",
         name(&ca),
         "--bcrypt-cost=4",
     ]);
-    serves(&server, &authority, &root);
+    wait_until_serving(&server, &authority, &root);
     accounts(&mut server).enable_with_root();
     let rejected =
         put(&server, &authority, Some(&root)).expect_err("request without a password should fail");
     assert!(rejected.contains("user name is empty"), "{rejected}");
     let mut args = vec!["--cacert", name(&ca), "--cert", name(&root.certificate)];
     args.extend(["--key", name(&root.key), ROOT, "put", "key", "x"]);
-    soon(&server.client_url, &args);
+    retry(&server.client_url, &args);
 }
 
 #[test]
 fn unsupported_certificate_is_rejected_with_a_remedy() {
-    let folder = temp_dir();
-    let authority = Authority::new(folder.path());
-    let own = authority.issue_until("own", 2090);
+    let dir = temp_dir();
+    let authority = Authority::new(dir.path());
+    let certificate = authority.issue_until("own", 2090);
     let client = authority.issue_until("client", 2090);
     // Declare that the certificate is signed with SHA-512. The algorithm is checked first.
     const ECDSA_WITH: [u8; 7] = [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03];
@@ -377,7 +391,7 @@ fn unsupported_certificate_is_rejected_with_a_remedy() {
         pem::encode(&pem::Pem::new("CERTIFICATE", der)),
     )
     .unwrap();
-    let server = server(&own, &authority);
+    let server = server(&certificate, &authority);
     until("the remedy", || {
         put(&server, &authority, Some(&client)).is_err()
             && server

@@ -13,18 +13,18 @@ use tonic::{Code, Request};
 use crate::accounts::{Accounts, ROOT};
 use crate::common::timeouts::block_on;
 use crate::common::{Server, temp_dir};
-use crate::ctl::{ctl, soon};
+use crate::ctl::{ctl, retry};
 use crate::transcript::CHEAP_PASSWORDS;
 
 /// Returns a token for root issued by `server`.
-fn log_in(server: &Server) -> String {
+fn authenticate(server: &Server) -> String {
     Accounts::at(&server.client_url).root_token()
 }
 
 /// Waits until `server` has caught up with the cluster, and returns `true` if it accepts `token`.
 fn counts(token: &str, server: &Server) -> bool {
     // Authentication performs a linearizable read.
-    log_in(server);
+    authenticate(server);
     let mut request = Request::new(RangeRequest {
         key: "key".into(),
         serializable: true,
@@ -32,11 +32,11 @@ fn counts(token: &str, server: &Server) -> bool {
     });
     let token = token.parse().expect("value should be valid metadata");
     request.metadata_mut().insert("token", token);
-    let answer = block_on(async { server.kv().await.range(request).await });
-    if let Err(status) = &answer {
+    let response = block_on(async { server.kv().await.range(request).await });
+    if let Err(status) = &response {
         assert_eq!(status.code(), Code::Unauthenticated, "{status}");
     }
-    answer.is_ok()
+    response.is_ok()
 }
 
 fn key_file(server: &Server) -> PathBuf {
@@ -57,36 +57,36 @@ fn forged(genuine: &str, algorithm: Algorithm, key: &EncodingKey) -> String {
 
 /// Returns the bytes of a backup.
 fn backup(server: &Server) -> Vec<u8> {
-    let backup = server.folder.path().join("backup");
+    let backup = server.dir.path().join("backup");
     let save = [ROOT, "snapshot", "save", &backup.to_string_lossy()];
-    soon(&server.client_url, &save);
+    retry(&server.client_url, &save);
     fs::read(backup).expect("backup should be readable")
 }
 
 #[test]
 fn backup_contains_data_and_hashes_but_no_passwords() {
-    let server = Server::ours_with(&CHEAP_PASSWORDS);
-    soon(&server.client_url, &["put", "a-key", "its-value"]);
+    let server = Server::single_with(&CHEAP_PASSWORDS);
+    retry(&server.client_url, &["put", "a-key", "its-value"]);
     Accounts::at(&server.client_url).enable_with_root();
     let backup = backup(&server);
     let backup = String::from_utf8_lossy(&backup);
-    let shown = ["a-key", "its-value", "root", "$2b$", "secret"].map(|text| backup.contains(text));
-    assert_eq!(shown, [true, true, true, true, false]);
+    let output = ["a-key", "its-value", "root", "$2b$", "secret"].map(|text| backup.contains(text));
+    assert_eq!(output, [true, true, true, true, false]);
 }
 
 #[test]
 fn backup_contains_no_token_signing_key() {
-    let server = Server::ours_with(&CHEAP_PASSWORDS);
+    let server = Server::single_with(&CHEAP_PASSWORDS);
     Accounts::at(&server.client_url).enable_with_root();
-    let genuine = log_in(&server);
+    let genuine = authenticate(&server);
     let backup = backup(&server);
     let (signed, signature) = genuine
         .rsplit_once('.')
         .expect("token should have a signature");
     for bytes in backup.windows(32) {
         for (algorithm, key) in keys_of(bytes) {
-            let made = jsonwebtoken::crypto::sign(signed.as_bytes(), &key, algorithm);
-            assert_ne!(made.expect("signing should succeed"), signature);
+            let forged_signature = jsonwebtoken::crypto::sign(signed.as_bytes(), &key, algorithm);
+            assert_ne!(forged_signature.expect("signing should succeed"), signature);
         }
     }
     // The backup contains the public key, which must not be accepted as an HMAC secret.
@@ -107,29 +107,29 @@ fn keys_of(bytes: &[u8]) -> [(Algorithm, EncodingKey); 2] {
 
 #[test]
 fn token_is_valid_until_issuer_changes_key_or_is_removed() {
-    let mut three = Server::three_with(&CHEAP_PASSWORDS);
-    Accounts::at(&three[0].client_url).enable_with_root();
-    let first = log_in(&three[0]);
-    assert!(three.iter().all(|server| counts(&first, server)));
-    three[0].kill();
+    let mut servers = Server::three_with(&CHEAP_PASSWORDS);
+    Accounts::at(&servers[0].client_url).enable_with_root();
+    let first = authenticate(&servers[0]);
+    assert!(servers.iter().all(|server| counts(&first, server)));
+    servers[0].kill();
     assert!(
-        counts(&first, &three[1]),
+        counts(&first, &servers[1]),
         "the token should be valid while its issuer is down"
     );
-    three[0].restart();
+    servers[0].restart();
     assert!(
-        counts(&first, &three[0]),
+        counts(&first, &servers[0]),
         "the token should be valid after its issuer restarts"
     );
 
-    three[0].kill();
-    fs::remove_file(key_file(&three[0])).expect("token key should exist");
-    three[0].restart();
-    let second = log_in(&three[0]);
-    assert!(three.iter().all(|server| !counts(&first, server)));
-    assert!(three.iter().all(|server| counts(&second, server)));
+    servers[0].kill();
+    fs::remove_file(key_file(&servers[0])).expect("token key should exist");
+    servers[0].restart();
+    let second = authenticate(&servers[0]);
+    assert!(servers.iter().all(|server| !counts(&first, server)));
+    assert!(servers.iter().all(|server| counts(&second, server)));
 
-    let members = soon(&three[1].client_url, &[ROOT, "member", "list"]);
+    let members = retry(&servers[1].client_url, &[ROOT, "member", "list"]);
     let row = members.lines().find(|row| row.contains("m0"));
     let id = row.and_then(|row| row.split(',').next());
     let remove = [
@@ -138,27 +138,27 @@ fn token_is_valid_until_issuer_changes_key_or_is_removed() {
         "remove",
         id.expect("member should be listed"),
     ];
-    let at_another = ["--endpoints", &three[1].client_url];
+    let other_endpoint = ["--endpoints", &servers[1].client_url];
     until("the removal", || {
-        ctl(&[&at_another[..], &remove].concat());
-        !soon(&three[1].client_url, &[ROOT, "member", "list"]).contains("m0")
+        ctl(&[&other_endpoint[..], &remove].concat());
+        !retry(&servers[1].client_url, &[ROOT, "member", "list"]).contains("m0")
     });
-    assert!(!counts(&second, &three[1]));
+    assert!(!counts(&second, &servers[1]));
 }
 
 /// The token must be invalid even before its signer has published a new signing key.
 #[test]
 fn tokens_are_invalid_in_restored_cluster() {
-    let mut three = Server::three_with_elections(&CHEAP_PASSWORDS);
-    Accounts::at(&three[0].client_url).enable_with_root();
-    let token = log_in(&three[2]);
-    let folder = temp_dir();
-    let backup = folder.path().join("backup").display().to_string();
-    soon(&three[2].client_url, &[ROOT, "snapshot", "save", &backup]);
-    three.iter_mut().for_each(Server::kill);
+    let mut servers = Server::three_with_elections(&CHEAP_PASSWORDS);
+    Accounts::at(&servers[0].client_url).enable_with_root();
+    let token = authenticate(&servers[2]);
+    let dir = temp_dir();
+    let backup = dir.path().join("backup").display().to_string();
+    retry(&servers[2].client_url, &[ROOT, "snapshot", "save", &backup]);
+    servers.iter_mut().for_each(Server::kill);
     // This limit keeps the signer from publishing anything.
-    three[2].set_flag("--max-request-bytes", "1");
-    for server in &mut three {
+    servers[2].set_flag("--max-request-bytes", "1");
+    for server in &mut servers {
         fs::remove_dir_all(server.flag("--data-dir")).expect("path should exist");
         let flags = [
             "--name",
@@ -172,15 +172,15 @@ fn tokens_are_invalid_in_restored_cluster() {
         assert!(ctl(&restore).status.success());
         server.restart();
     }
-    assert!(!counts(&token, &three[0]));
-    assert!(counts(&log_in(&three[1]), &three[0]));
+    assert!(!counts(&token, &servers[0]));
+    assert!(counts(&authenticate(&servers[1]), &servers[0]));
 }
 
 #[test]
 fn disabling_authentication_invalidates_tokens() {
-    let server = Server::ours_with(&CHEAP_PASSWORDS);
+    let server = Server::single_with(&CHEAP_PASSWORDS);
     Accounts::at(&server.client_url).enable_with_root();
-    let token = log_in(&server);
+    let token = authenticate(&server);
     assert!(counts(&token, &server));
     let accounts = Accounts::at(&server.client_url);
     accounts.disable();

@@ -16,23 +16,23 @@ pub const CHEAP_PASSWORDS: [&str; 1] = ["--bcrypt-cost=4"];
 /// The responses so far, without the fields that differ between servers.
 #[derive(Default)]
 pub struct Transcript {
-    pub answers: Vec<String>,
+    pub responses: Vec<String>,
     /// Whether to ignore status codes, which etcd's lock and election services do not set.
     pub without_codes: bool,
 }
 
 impl Transcript {
-    pub fn record<T: Debug>(&mut self, what: &str, answer: Result<Response<T>, Status>) {
-        let answer = match answer {
-            Ok(answer) => format!("{:?}", answer.into_inner()),
+    pub fn record<T: Debug>(&mut self, what: &str, response: Result<Response<T>, Status>) {
+        let response = match response {
+            Ok(response) => format!("{:?}", response.into_inner()),
             Err(status) if self.without_codes => format!("rejected: {}", status.message()),
             Err(status) => format!("{:?}: {}", status.code(), status.message()),
         };
         let ids = ["cluster_id: ", "member_id: ", "raft_term: "];
-        let answer = ids.into_iter().fold(answer, |text, id| blank(&text, id));
+        let response = ids.into_iter().fold(response, |text, id| blank(&text, id));
         // etcd 3.7 omits the lease when values are not requested.
-        let answer = blank(&answer, "value: b\"\", lease: ");
-        self.answers.push(format!("{what}: {answer}"));
+        let response = blank(&response, "value: b\"\", lease: ");
+        self.responses.push(format!("{what}: {response}"));
     }
 }
 
@@ -50,17 +50,17 @@ pub fn compare<F: Future<Output = Vec<String>>>(scenario: impl Fn(Channel) -> F)
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let etcd = Server::etcd(Path::new(&etcd));
-    let ours = Server::ours_with(&CHEAP_PASSWORDS);
-    let (theirs, mine) = block_on(async {
-        let theirs = async { scenario(etcd.channel().await).await };
-        let mine = async { scenario(ours.channel().await).await };
-        tokio::join!(theirs, mine)
+    let ours = Server::single_with(&CHEAP_PASSWORDS);
+    let (expected, actual) = block_on(async {
+        let expected = async { scenario(etcd.channel().await).await };
+        let actual = async { scenario(ours.channel().await).await };
+        tokio::join!(expected, actual)
     });
-    let both = theirs.iter().zip(&mine);
-    let differences = both.filter(|(theirs, mine)| theirs != mine);
+    let both = expected.iter().zip(&actual);
+    let differences = both.filter(|(expected, actual)| expected != actual);
     let differences: Vec<String> = differences
-        .map(|(theirs, mine)| format!("etcd: {theirs}\nours: {mine}"))
+        .map(|(expected, actual)| format!("etcd: {expected}\nours: {actual}"))
         .collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
-    assert_eq!(theirs.len(), mine.len());
+    assert_eq!(expected.len(), actual.len());
 }

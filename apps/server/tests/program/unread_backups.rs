@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 fn unread_backups_do_not_block_reads() {
-    let server = Server::ours_with_long_timeout(&[]);
+    let server = Server::single_with_long_timeout(&[]);
     block_on(async {
         let mut kv = server.kv().await;
         for number in 0..MEGABYTES {

@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 use littleraft_api::authpb::permission::Type;
 
 use crate::accounts::Accounts;
-use crate::common::timeouts::{BOUND, ended};
+use crate::common::timeouts::{TEST_TIMEOUT, wait_with_timeout};
 use crate::common::{PROGRAM, Server};
-use crate::ctl::{LONG_TIMEOUTS, soon, text};
+use crate::ctl::{LONG_TIMEOUTS, retry, text};
 use crate::terminal::terminal;
 use crate::transcript::CHEAP_PASSWORDS;
 
@@ -29,7 +29,7 @@ fn run(server: &Server, user: &str, command: &str, input: &str) -> String {
         .write_all(input.as_bytes())
         .expect("input should be written");
     drop(stdin);
-    let output = ended(child, BOUND);
+    let output = wait_with_timeout(child, TEST_TIMEOUT);
     if output.status.success() {
         text(&output.stdout)
     } else {
@@ -39,8 +39,8 @@ fn run(server: &Server, user: &str, command: &str, input: &str) -> String {
 
 #[test]
 fn commands_authenticate_as_the_given_user() {
-    let server = Server::ours_with(&CHEAP_PASSWORDS);
-    soon(&server.client_url, &["put", "a", "1"]);
+    let server = Server::single_with(&CHEAP_PASSWORDS);
+    retry(&server.client_url, &["put", "a", "1"]);
     let accounts = Accounts::at(&server.client_url);
     accounts.add_role("reader");
     accounts.permit("reader", Type::Read, "a", "");
@@ -72,24 +72,25 @@ fn password_prompt_disables_echo() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("process should start");
-    let mut question = [0; 10];
-    let asks = child.stderr.as_mut().expect("stream should be piped");
-    asks.read_exact(&mut question)
+    let mut prompt = [0; 10];
+    let stderr = child.stderr.as_mut().expect("stream should be piped");
+    stderr
+        .read_exact(&mut prompt)
         .expect("prompt should appear");
-    assert_eq!(text(&question), "Password: ");
+    assert_eq!(text(&prompt), "Password: ");
     keyboard
         .write_all(b"secret\n")
         .expect("input should be written");
     // There is no server at this endpoint.
-    assert_eq!(ended(child, BOUND).status.code(), Some(1));
+    assert_eq!(wait_with_timeout(child, TEST_TIMEOUT).status.code(), Some(1));
     // Echo is enabled again.
     keyboard
         .write_all(b"open\n")
         .expect("input should be written");
-    let mut shown = [0; 8];
+    let mut output = [0; 8];
     keyboard
-        .read_exact(&mut shown)
+        .read_exact(&mut output)
         .expect("terminal should have output");
-    assert_eq!(text(&shown), "\r\nopen\r\n");
+    assert_eq!(text(&output), "\r\nopen\r\n");
     drop(terminal);
 }

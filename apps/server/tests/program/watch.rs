@@ -24,7 +24,7 @@ use littleraft_test_support::{eventually_async, skipped, until};
 use crate::common::timeouts::block_on;
 use crate::common::watches::{Watches, channel_of_requests, revision, watch};
 use crate::common::{Server, http};
-use crate::ctl::soon;
+use crate::ctl::retry;
 
 /// A client action and the number of responses that it causes on the stream.
 type Step = (Action, usize);
@@ -97,13 +97,13 @@ fn script() -> Vec<Step> {
 }
 
 /// Clears the fields of a response that differ between servers.
-fn plain(mut answer: WatchResponse) -> WatchResponse {
-    let header = answer
+fn plain(mut response: WatchResponse) -> WatchResponse {
+    let header = response
         .header
         .as_mut()
         .expect("response should have a header");
     (header.cluster_id, header.member_id, header.raft_term) = (0, 0, 0);
-    answer
+    response
 }
 
 async fn put(server: &Server, key: &str, value: &str) -> i64 {
@@ -112,13 +112,13 @@ async fn put(server: &Server, key: &str, value: &str) -> i64 {
         value: value.to_owned().into(),
         ..PutRequest::default()
     };
-    let answer = server
+    let response = server
         .kv()
         .await
         .put(put)
         .await
         .expect("put should succeed");
-    let header = answer.into_inner().header;
+    let header = response.into_inner().header;
     header.expect("response should have a header").revision
 }
 
@@ -188,14 +188,14 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
                     .expect("compaction should succeed");
             }
         }
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for _ in 0..count {
-            answers.push(plain(watches.next().await));
+            responses.push(plain(watches.next().await));
         }
         // Watches on the same stream are independent, so the order of their responses does not
         // matter.
-        answers.sort_by_key(|answer| (answer.watch_id, !answer.created));
-        all.push(answers);
+        responses.sort_by_key(|response| (response.watch_id, !response.created));
+        all.push(responses);
     }
     all
 }
@@ -206,12 +206,14 @@ fn watch_responses_match_etcd() {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let etcd = Server::etcd(Path::new(&etcd));
-    let ours = Server::ours();
-    let (theirs, mine) = block_on(async { tokio::join!(run(&etcd), run(&ours)) });
-    let steps = script().into_iter().zip(theirs.into_iter().zip(mine));
-    let differences = steps.filter(|(_, (theirs, mine))| theirs != mine);
+    let ours = Server::single();
+    let (expected, actual) = block_on(async { tokio::join!(run(&etcd), run(&ours)) });
+    let steps = script().into_iter().zip(expected.into_iter().zip(actual));
+    let differences = steps.filter(|(_, (expected, actual))| expected != actual);
     let differences: Vec<String> = differences
-        .map(|(step, (theirs, mine))| format!("{step:?}\n  etcd: {theirs:?}\n  ours: {mine:?}"))
+        .map(|(step, (expected, actual))| {
+            format!("{step:?}\n  etcd: {expected:?}\n  ours: {actual:?}")
+        })
         .collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
@@ -220,13 +222,13 @@ fn watch_responses_match_etcd() {
 /// revision 1.
 #[test]
 fn watch_from_negative_revision_is_rejected() {
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let mut watches = Watches::open(server.channel().await).await;
-        let answer = watches.watch(watch("a", "", -1)).await;
-        assert!(answer.created && answer.canceled, "{answer:?}");
-        assert_eq!(answer.watch_id, -1);
-        assert!(answer.cancel_reason.contains("compacted"), "{answer:?}");
+        let response = watches.watch(watch("a", "", -1)).await;
+        assert!(response.created && response.canceled, "{response:?}");
+        assert_eq!(response.watch_id, -1);
+        assert!(response.cancel_reason.contains("compacted"), "{response:?}");
     });
 }
 
@@ -235,7 +237,7 @@ fn watch_from_negative_revision_is_rejected() {
 #[test]
 fn new_watch_misses_no_concurrent_write() {
     const WATCHES: usize = 500;
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let mut kv = server.kv().await;
         let writing = tokio::spawn(async move {
@@ -269,7 +271,7 @@ fn new_watch_misses_no_concurrent_write() {
 #[test]
 fn progress_is_reported_only_after_all_events() {
     const KEYS: usize = 300;
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let value = "x".repeat(10_000);
         let mut newest = 0;
@@ -282,10 +284,10 @@ fn progress_is_reported_only_after_all_events() {
         watches.request_progress().await;
         let mut received = 0;
         let progress = loop {
-            let answer = watches.next().await;
-            match answer.watch_id {
-                -1 => break answer,
-                _ => received += answer.events.len(),
+            let response = watches.next().await;
+            match response.watch_id {
+                -1 => break response,
+                _ => received += response.events.len(),
             }
         };
         assert_eq!((received, revision(&progress)), (KEYS, newest));
@@ -297,9 +299,9 @@ fn progress_is_reported_only_after_all_events() {
             put(&server, "key", "").await;
         }
         let progress = loop {
-            let answer = watches.next().await;
-            if answer.watch_id == -1 {
-                break answer;
+            let response = watches.next().await;
+            if response.watch_id == -1 {
+                break response;
             }
         };
         assert_eq!(revision(&progress), newest + 3);
@@ -309,7 +311,7 @@ fn progress_is_reported_only_after_all_events() {
 #[test]
 fn idle_watch_gets_requested_progress_notifications() {
     for flag in ["watch", "experimental-watch"] {
-        let server = Server::ours_with(&[&format!("--{flag}-progress-notify-interval=100ms")]);
+        let server = Server::single_with(&[&format!("--{flag}-progress-notify-interval=100ms")]);
         block_on(async {
             let mut watches = Watches::open(server.channel().await).await;
             watches.watch(watch("key", "", 0)).await;
@@ -320,9 +322,9 @@ fn idle_watch_gets_requested_progress_notifications() {
             watches.watch(with_progress).await;
             let other = put(&server, "other", "").await;
             loop {
-                let answer = watches.next().await;
-                assert_eq!((answer.watch_id, answer.events.len()), (1, 0));
-                if revision(&answer) == other {
+                let response = watches.next().await;
+                assert_eq!((response.watch_id, response.events.len()), (1, 0));
+                if revision(&response) == other {
                     break;
                 }
             }
@@ -334,7 +336,7 @@ fn idle_watch_gets_requested_progress_notifications() {
 /// Clients fail over in either case.
 #[test]
 fn shutdown_cancels_long_running_requests_immediately() {
-    let mut server = Server::ours();
+    let mut server = Server::single();
     block_on(async {
         let channel = server.channel().await;
         let mut watches = Watches::open(channel.clone()).await;
@@ -365,16 +367,17 @@ fn shutdown_cancels_long_running_requests_immediately() {
             .send(unknown)
             .await
             .expect("request should be queued");
-        let kept = LeaseClient::new(channel).lease_keep_alive(receiver).await;
-        let mut kept = kept.expect("stream should open").into_inner();
-        kept.message().await.expect("request should succeed");
+        let renewals = LeaseClient::new(channel).lease_keep_alive(receiver).await;
+        let mut renewals = renewals.expect("stream should open").into_inner();
+        renewals.message().await.expect("request should succeed");
         server.request_stop();
-        let ended = [
+        let status = [
             watches
                 .next_or_end()
                 .await
                 .expect_err("request should fail on shutdown"),
-            kept.message()
+            renewals
+                .message()
                 .await
                 .expect_err("request should fail on shutdown"),
             waiting
@@ -382,8 +385,8 @@ fn shutdown_cancels_long_running_requests_immediately() {
                 .expect("task should not panic")
                 .expect_err("request should fail on shutdown"),
         ];
-        for ended in ended {
-            assert_eq!(ended.message(), "etcdserver: server stopped");
+        for status in status {
+            assert_eq!(status.message(), "etcdserver: server stopped");
         }
         assert_eq!(
             health.message().await.expect("stream should end cleanly"),
@@ -399,7 +402,7 @@ fn shutdown_cancels_long_running_requests_immediately() {
 #[test]
 fn large_revision_is_fragmented_if_allowed() {
     const VALUE_BYTES: usize = 700_000;
-    let server = Server::ours();
+    let server = Server::single();
     block_on(async {
         let mut watches = Watches::open(server.channel().await).await;
         watches.watch(watch("a", "c", 0)).await;
@@ -427,8 +430,8 @@ fn large_revision_is_fragmented_if_allowed() {
             .expect("transaction should succeed");
         let mut received = Vec::new();
         for _ in 0..3 {
-            let answer = watches.next().await;
-            received.push((answer.watch_id, answer.events.len(), answer.fragment));
+            let response = watches.next().await;
+            received.push((response.watch_id, response.events.len(), response.fragment));
         }
         // The watches' responses may be interleaved.
         received.sort_by_key(|(watch, _, _)| *watch);
@@ -439,7 +442,7 @@ fn large_revision_is_fragmented_if_allowed() {
 #[test]
 fn require_leader_watch_opens_during_an_election() {
     let mut servers = Server::three_with_elections(&["--election-timeout=3000"]);
-    soon(&servers[0].client_url, &["put", "key", "x"]);
+    retry(&servers[0].client_url, &["put", "key", "x"]);
     servers[1..].iter_mut().for_each(Server::kill);
     until("the member to lose its leader", || {
         http(servers[0].address(), "/metrics").contains("\netcd_server_has_leader 0\n")
@@ -455,21 +458,21 @@ fn require_leader_watch_opens_during_an_election() {
 #[test]
 fn require_leader_watch_ends_without_leader() {
     let mut servers = Server::three_with_elections(&[]);
-    soon(&servers[0].client_url, &["put", "key", "x"]);
+    retry(&servers[0].client_url, &["put", "key", "x"]);
     block_on(async {
         let first = || RequestUnion::CreateRequest(watch("key", "", 0));
         let channel = servers[0].channel().await;
-        let needy = Watches::open_with(channel.clone(), first(), true).await;
-        let mut needy = needy.expect("cluster should have a leader");
-        needy.next().await;
-        let mut modest = Watches::open(channel.clone()).await;
-        modest.watch(watch("key", "", 0)).await;
+        let requiring_leader = Watches::open_with(channel.clone(), first(), true).await;
+        let mut requiring_leader = requiring_leader.expect("cluster should have a leader");
+        requiring_leader.next().await;
+        let mut ordinary = Watches::open(channel.clone()).await;
+        ordinary.watch(watch("key", "", 0)).await;
         servers[1..].iter_mut().for_each(Server::kill);
-        let ended = needy
+        let status = requiring_leader
             .next_or_end()
             .await
             .expect_err("watch should end without a leader");
-        assert_eq!(ended.message(), "etcdserver: no leader");
+        assert_eq!(status.message(), "etcdserver: no leader");
         let rejected = Watches::open_with(channel, first(), true).await;
         assert!(
             rejected.is_err(),
@@ -495,6 +498,6 @@ fn require_leader_watch_ends_without_leader() {
                 .mod_revision
                 == written
         };
-        while !modest.next().await.events.iter().any(is_written) {}
+        while !ordinary.next().await.events.iter().any(is_written) {}
     });
 }

@@ -8,22 +8,22 @@ use std::process::{Child, Command, Stdio};
 use littleraft_test_support::{skipped, until};
 
 use crate::common::{PROGRAM, Server, temp_dir};
-use crate::ctl::soon;
+use crate::ctl::retry;
 
 /// A command whose output goes to a file. It is killed on drop.
-struct Watching {
+struct Watcher {
     child: Child,
     printed: PathBuf,
 }
 
-impl Drop for Watching {
+impl Drop for Watcher {
     fn drop(&mut self) {
         drop(self.child.kill());
         drop(self.child.wait());
     }
 }
 
-impl Watching {
+impl Watcher {
     fn start(program: &Path, args: &[&str], stdin: &str, printed: PathBuf) -> Self {
         let file = File::create(&printed).expect("file should be created");
         let mut child = Command::new(program)
@@ -51,20 +51,20 @@ fn output_matches_etcdctl() {
         return skipped("LITTLE_RAFT_ETCD is not set; run .ci/install-etcd to get a path");
     };
     let etcdctl = Path::new(&etcd).with_file_name("etcdctl");
-    let server = Server::ours();
-    let folder = temp_dir();
+    let server = Server::single();
+    let dir = temp_dir();
     let url = &server.client_url[..];
     for written in ["put a 1", "put a \"2", "del a", "put b 1", "put a 3"] {
         let words: Vec<&str> = written.split(' ').collect();
-        soon(url, &words);
+        retry(url, &words);
     }
-    let shown = "env | grep ETCD_WATCH_ | sort";
+    let script = "env | grep ETCD_WATCH_ | sort";
     let cases: &[(&[&str], &str, usize)] = &[
         (&["a", "--rev=1"], "", 12),
         (&["--prefix", "", "--rev=1", "--prev-kv"], "", 19),
         (&["a", "c", "--rev=4", "--hex"], "", 9),
         (&["a", "--rev=1", "--prev-kv", "-w", "json"], "", 1),
-        (&["a", "--rev=1", "--", "sh", "-c", shown], "", 28),
+        (&["a", "--rev=1", "--", "sh", "-c", script], "", 28),
         (&["-i"], "watch --prefix a --rev 3\n", 9),
         (
             &["-i"],
@@ -75,15 +75,15 @@ fn output_matches_etcdctl() {
     for (number, (args, stdin, lines)) in cases.iter().enumerate() {
         let args = [&["--endpoints", url, "watch"], *args].concat();
         let start = |program: &Path, name: &str| {
-            let printed = folder.path().join(format!("{name}{number}"));
-            Watching::start(program, &args, stdin, printed)
+            let printed = dir.path().join(format!("{name}{number}"));
+            Watcher::start(program, &args, stdin, printed)
         };
-        let theirs = start(&etcdctl, "theirs");
+        let expected = start(&etcdctl, "theirs");
         let ours = start(Path::new(PROGRAM), "ours");
         until(&format!("identical output for {args:?}"), || {
-            let theirs = theirs.text();
+            let expected = expected.text();
             let ours = ours.text();
-            theirs.lines().count() == *lines && theirs == ours
+            expected.lines().count() == *lines && expected == ours
         });
     }
 }
@@ -91,25 +91,25 @@ fn output_matches_etcdctl() {
 #[test]
 fn watch_resumes_on_another_server() {
     let mut servers = Server::three_with_elections(&[]);
-    let folder = temp_dir();
+    let dir = temp_dir();
     let urls: Vec<String> = servers
         .iter()
         .map(|server| server.client_url.clone())
         .collect();
     let all = urls.join(",");
     // Wait for a leader, because a put during an election could be retried and produce two events.
-    soon(&all, &["get", "key"]);
-    soon(&all, &["put", "key", "0"]);
+    retry(&all, &["get", "key"]);
+    retry(&all, &["put", "key", "0"]);
     let args = ["--endpoints", &all, "watch", "key", "--rev=2"];
     let program = Path::new(PROGRAM);
-    let watching = Watching::start(program, &args, "", folder.path().join("printed"));
+    let watching = Watcher::start(program, &args, "", dir.path().join("printed"));
     let mut expected = String::from("PUT\nkey\n0\n");
     until("the first event", || watching.text() == expected);
     for (lost, server) in servers[..2].iter_mut().enumerate() {
         server.kill();
-        soon(&urls[2], &["get", "key"]);
+        retry(&urls[2], &["get", "key"]);
         let value = format!("without {lost}");
-        soon(&urls[2], &["put", "key", &value]);
+        retry(&urls[2], &["put", "key", &value]);
         expected += &format!("PUT\nkey\n{value}\n");
         until(&format!("{expected} after {}", watching.text()), || {
             watching.text() == expected

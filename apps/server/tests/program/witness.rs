@@ -11,22 +11,22 @@ use serde_json::Value;
 
 use crate::common::timeouts::{block_on, output, poll};
 use crate::common::{PROGRAM, SHORT_ELECTION, Server, TWO_AND_A_WITNESS, free_url};
-use crate::ctl::{ctl_at, rejected, soon, text};
+use crate::ctl::{ctl_at, rejected, retry, text};
 
 const WITNESS: usize = 2;
 
 fn status(server: &Server) -> Option<Value> {
     let output = ctl_at(&server.client_url, &["status", "-w", "json"]);
-    let answers: Value = serde_json::from_slice(&output.stdout).ok()?;
-    let status = answers[0]["Status"].clone();
+    let responses: Value = serde_json::from_slice(&output.stdout).ok()?;
+    let status = responses[0]["Status"].clone();
     status.is_object().then_some(status)
 }
 
 /// Returns the index of the leader, which is a full replica.
-fn leader(three: &[Server]) -> usize {
+fn leader(servers: &[Server]) -> usize {
     until_some("a leader", || {
         (0..WITNESS).find(|n| {
-            let status = status(&three[*n]);
+            let status = status(&servers[*n]);
             status.is_some_and(|status| status["leader"] == status["header"]["member_id"])
         })
     })
@@ -36,22 +36,22 @@ fn bytes_in(dir: &Path) -> u64 {
     let entries = std::fs::read_dir(dir).expect("path should be readable");
     let bytes = entries.map(|entry| {
         let entry = entry.expect("path should be readable");
-        let about = match entry.metadata() {
+        let metadata = match entry.metadata() {
             // The running server may delete a log segment after it has been listed.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return 0,
-            about => about.expect("metadata should be readable"),
+            metadata => metadata.expect("metadata should be readable"),
         };
-        if about.is_dir() {
+        if metadata.is_dir() {
             bytes_in(&entry.path())
         } else {
-            about.len()
+            metadata.len()
         }
     });
     bytes.sum()
 }
 
 fn all_keys(server: &Server) -> usize {
-    let keys = soon(
+    let keys = retry(
         &server.client_url,
         &["get", "key", "--prefix", "--count-only"],
     );
@@ -77,28 +77,28 @@ fn put_all(server: &Server, keys: impl IntoIterator<Item = String>, value: &str)
 /// entries.
 #[test]
 fn witness_lets_either_full_replica_fail() {
-    let mut three = Server::cluster_with_elections(TWO_AND_A_WITNESS);
+    let mut servers = Server::cluster_with_elections(TWO_AND_A_WITNESS);
     let mut written = 0;
     let value = "x".repeat(10_000);
     let keys = |from: usize| (from..from + 10).map(|number| format!("key{number}"));
     for _ in 0..4 {
-        let leads = leader(&three);
-        let other = 1 - leads;
-        three[other].pause();
-        put_all(&three[leads], keys(written), &value);
+        let leader_index = leader(&servers);
+        let other = 1 - leader_index;
+        servers[other].pause();
+        put_all(&servers[leader_index], keys(written), &value);
         written += 10;
-        three[leads].kill();
-        three[other].resume();
+        servers[leader_index].kill();
+        servers[other].resume();
         assert_eq!(
-            all_keys(&three[other]),
+            all_keys(&servers[other]),
             written,
             "all acknowledged keys should exist"
         );
-        put_all(&three[other], keys(written), &value);
+        put_all(&servers[other], keys(written), &value);
         written += 10;
-        three[leads].restart();
+        servers[leader_index].restart();
         assert_eq!(
-            all_keys(&three[leads]),
+            all_keys(&servers[leader_index]),
             written,
             "the restarted replica should catch up"
         );
@@ -107,22 +107,22 @@ fn witness_lets_either_full_replica_fail() {
 
 #[test]
 fn witness_uses_little_disk_space() {
-    let three = Server::cluster(TWO_AND_A_WITNESS);
-    let leads = leader(&three);
+    let servers = Server::cluster(TWO_AND_A_WITNESS);
+    let leader_index = leader(&servers);
     let keys = (0..300).map(|number| format!("key{}", number % 10));
-    put_all(&three[leads], keys, &"x".repeat(100_000));
-    let used = |n: usize| bytes_in(&three[n].folder.path().join("data"));
+    put_all(&servers[leader_index], keys, &"x".repeat(100_000));
+    let used = |n: usize| bytes_in(&servers[n].dir.path().join("data"));
     let bytes = until_some("a small directory", || {
         let bytes = used(WITNESS);
         (bytes < 20 << 20).then_some(bytes)
     });
     println!(
         "30 MB were written: {bytes} bytes at the witness, {} at the leader",
-        used(leads)
+        used(leader_index)
     );
     assert!(
-        !three[WITNESS]
-            .folder
+        !servers[WITNESS]
+            .dir
             .path()
             .join("data/state/store.redb")
             .exists()
@@ -131,16 +131,17 @@ fn witness_uses_little_disk_space() {
 
 #[test]
 fn witness_identifies_itself_and_redirects_clients() {
-    let three = Server::cluster(TWO_AND_A_WITNESS);
-    let leads = leader(&three);
-    let full = &three[leads].client_url;
-    let witness = &three[WITNESS].client_url;
+    let servers = Server::cluster(TWO_AND_A_WITNESS);
+    let leader_index = leader(&servers);
+    let full = &servers[leader_index].client_url;
+    let witness = &servers[WITNESS].client_url;
     let follows = until_some("the witness to know the leader", || {
-        status(&three[WITNESS]).filter(|status| status["leader"].is_u64())
+        status(&servers[WITNESS]).filter(|status| status["leader"].is_u64())
     });
     assert_eq!(follows["isWitness"], true);
-    let why =
-        format!("a witness and has no data: try another member, such as the leader, m{leads}, ");
+    let reason = format!(
+        "a witness and has no data: try another member, such as the leader, m{leader_index}, "
+    );
     for args in [
         &["get", "a"][..],
         &["put", "a", "b"],
@@ -148,15 +149,15 @@ fn witness_identifies_itself_and_redirects_clients() {
         &["member", "list"],
         &["timing", "get"],
     ] {
-        rejected(witness, args, &why);
+        rejected(witness, args, &reason);
     }
     // A request that a witness rejects is safe to retry on another endpoint, even if it is a write,
     // because a witness never applies client requests.
     let both = format!("{witness},{full}");
-    assert_eq!(soon(&both, &["put", "a", "b"]), "OK\n");
-    assert_eq!(soon(&both, &["get", "a"]), "a\nb\n");
+    assert_eq!(retry(&both, &["put", "a", "b"]), "OK\n");
+    assert_eq!(retry(&both, &["get", "a"]), "a\nb\n");
 
-    let rows = soon(full, &["member", "list"]);
+    let rows = retry(full, &["member", "list"]);
     for (n, row) in rows
         .lines()
         .map(|row| row.split(", "))
@@ -172,26 +173,27 @@ fn witness_identifies_itself_and_redirects_clients() {
             rejected(full, &to_witness, "a witness cannot become leader");
         }
     }
-    let shown = soon(&both, &["status", "-w", "table"]);
-    assert!(shown.contains("IS WITNESS"), "{shown}");
+    let output = retry(&both, &["status", "-w", "table"]);
+    assert!(output.contains("IS WITNESS"), "{output}");
 }
 
 #[test]
 fn witness_joins_and_leaves() {
-    let first = Server::ours();
+    let first = Server::single();
     let members = first.flag("--initial-cluster");
-    soon(&first.client_url, &["put", "key", "x"]);
+    retry(&first.client_url, &["put", "key", "x"]);
     let join = |name: &str, flags: &[&str]| {
         let peer = free_url();
         let add = ["member", "add", name, "--peer-urls", &peer];
-        let added = soon(&first.client_url, &[&add[..], flags].concat());
+        let added = retry(&first.client_url, &[&add[..], flags].concat());
         // A member learns of its removal when its election timeout expires.
         let joined = Server::joining(name, &peer, &members, &[flags, &SHORT_ELECTION].concat());
         until_some("the new member to become a voter", || {
-            let rows = soon(&first.client_url, &["member", "list"]);
-            let is_it = |row: &&str| row.contains(&peer) && row.split(", ").nth(5) == Some("false");
+            let rows = retry(&first.client_url, &["member", "list"]);
+            let is_match =
+                |row: &&str| row.contains(&peer) && row.split(", ").nth(5) == Some("false");
             rows.lines()
-                .find(is_it)
+                .find(is_match)
                 .filter(|row| row.contains(name))
                 .map(drop)
         });
@@ -202,50 +204,54 @@ fn witness_joins_and_leaves() {
     assert!(added.contains(" added as witness to cluster "), "{added}");
     assert!(added.contains("LITTLE_RAFT_WITNESS=\"true\""), "{added}");
     second.kill();
-    assert_eq!(soon(&first.client_url, &["put", "key", "y"]), "OK\n");
+    assert_eq!(retry(&first.client_url, &["put", "key", "y"]), "OK\n");
     // The witness keeps its identity after a restart with the same flags.
     witness.kill();
     witness.restart();
-    assert_eq!(soon(&first.client_url, &["put", "key", "z"]), "OK\n");
+    assert_eq!(retry(&first.client_url, &["put", "key", "z"]), "OK\n");
     second.restart();
-    let rows = soon(&first.client_url, &["member", "list"]);
+    let rows = retry(&first.client_url, &["member", "list"]);
     let row = rows.lines().find(|row| row.ends_with(", true"));
     let id = row
         .expect("member should be listed")
         .split(", ")
         .next()
         .expect("row should have an ID");
-    soon(&first.client_url, &["member", "remove", id]);
-    let ended = until_some("the server to exit", || witness.exit_status());
-    assert_eq!(ended.code(), Some(0), "{}", witness.logged());
+    retry(&first.client_url, &["member", "remove", id]);
+    let exit_status = until_some("the server to exit", || witness.exit_status());
+    assert_eq!(exit_status.code(), Some(0), "{}", witness.logged());
 }
 
 /// A full replica rejects the data directory of a witness, and a witness rejects the data directory
 /// of a full replica.
 #[test]
 fn data_directory_cannot_switch_between_witness_and_full() {
-    let mut three = Server::cluster(TWO_AND_A_WITNESS);
-    leader(&three);
-    let dirs = [0, WITNESS].map(|n| three[n].flag("--data-dir"));
-    three[0].kill();
-    three[WITNESS].kill();
+    let mut servers = Server::cluster(TWO_AND_A_WITNESS);
+    leader(&servers);
+    let dirs = [0, WITNESS].map(|n| servers[n].flag("--data-dir"));
+    servers[0].kill();
+    servers[WITNESS].kill();
     let mut recover = Command::new(PROGRAM);
     let logged = output(recover.args(["recover", "--data-dir", &dirs[1]]));
     let logged = text(&logged.stderr);
     assert!(logged.contains("is a witness and has no state"), "{logged}");
-    three[0].set_flag("--data-dir", &dirs[1]);
-    three[WITNESS].set_flag("--data-dir", &dirs[0]);
-    for (n, why) in [
+    servers[0].set_flag("--data-dir", &dirs[1]);
+    servers[WITNESS].set_flag("--data-dir", &dirs[0]);
+    for (n, reason) in [
         (0, "belongs to a witness; start it with --witness"),
         (
             WITNESS,
             "belongs to a full member; start it without --witness",
         ),
     ] {
-        three[n].restart();
-        let ended = until_some("the server to exit", || three[n].exit_status());
-        assert_eq!(ended.code(), Some(1));
-        assert!(three[n].logged().contains(why), "{}", three[n].logged());
+        servers[n].restart();
+        let exit_status = until_some("the server to exit", || servers[n].exit_status());
+        assert_eq!(exit_status.code(), Some(1));
+        assert!(
+            servers[n].logged().contains(reason),
+            "{}",
+            servers[n].logged()
+        );
     }
 }
 
@@ -253,14 +259,14 @@ fn data_directory_cannot_switch_between_witness_and_full() {
 /// reports the mismatch.
 #[test]
 fn member_started_as_wrong_kind_reports_mismatch() {
-    let first = Server::ours();
+    let first = Server::single();
     let members = first.flag("--initial-cluster");
     let peer = free_url();
     let add = ["member", "add", "w", "--witness", "--peer-urls", &peer];
-    soon(&first.client_url, &add);
+    retry(&first.client_url, &add);
     let mut full = Server::joining("w", &peer, &members, &[]);
-    let ended = until_some("the server to exit", || full.exit_status());
-    assert_eq!(ended.code(), Some(1));
+    let exit_status = until_some("the server to exit", || full.exit_status());
+    assert_eq!(exit_status.code(), Some(1));
     let logged = full.logged();
     assert!(
         logged.contains("is registered in the cluster as a witness")
@@ -271,23 +277,23 @@ fn member_started_as_wrong_kind_reports_mismatch() {
 
 #[test]
 fn wiped_witness_is_ready_only_once_it_votes() {
-    let mut three = Server::cluster_with_elections(TWO_AND_A_WITNESS);
-    put_all(&three[0], ["key1".into()], "x");
-    let data_dir = three[WITNESS].flag("--data-dir").to_owned();
+    let mut servers = Server::cluster_with_elections(TWO_AND_A_WITNESS);
+    put_all(&servers[0], ["key1".into()], "x");
+    let data_dir = servers[WITNESS].flag("--data-dir").to_owned();
     let member_file = format!("{data_dir}.member");
     until_some("the witness's member file", || {
         std::fs::metadata(&member_file).ok()
     });
-    three[WITNESS].kill();
+    servers[WITNESS].kill();
     std::fs::remove_dir_all(&data_dir).expect("directory should be removable");
-    three[WITNESS].restart();
-    until_some("the witness's port", || status(&three[WITNESS]));
+    servers[WITNESS].restart();
+    until_some("the witness's port", || status(&servers[WITNESS]));
     // Poll without a backoff, because the witness is a learner only briefly.
     poll(
         "the witness to become ready",
         Duration::from_millis(5),
-        || three[WITNESS].is_ready(),
+        || servers[WITNESS].is_ready(),
     );
-    three[1].kill();
-    put_all(&three[0], ["key2".into()], "x");
+    servers[1].kill();
+    put_all(&servers[0], ["key2".into()], "x");
 }

@@ -17,9 +17,9 @@ use crate::model::Model;
 
 const TTL: i64 = 3;
 
-/// Generates a command based on the state `seen`, which may be outdated by the time the command is
+/// Generates a command based on the state `model`, which may be outdated by the time the command is
 /// applied.
-pub fn command(chance: &mut Chance<'_>, seen: &Model) -> Vec<u8> {
+pub fn command(chance: &mut Chance<'_>, model: &Model) -> Vec<u8> {
     let key = vec![b'a' + chance.below(20) as u8];
     let mut user = pick(
         chance,
@@ -27,7 +27,7 @@ pub fn command(chance: &mut Chance<'_>, seen: &Model) -> Vec<u8> {
     );
     let kind = match chance.below(50) {
         0..=1 => Kind::Compact(CompactionRequest {
-            revision: seen.revision() + 2 - chance.below(30) as i64,
+            revision: model.revision() + 2 - chance.below(30) as i64,
             physical: false,
         }),
         2 => Kind::RaiseRevision(RaiseRevision {
@@ -39,10 +39,10 @@ pub fn command(chance: &mut Chance<'_>, seen: &Model) -> Vec<u8> {
             prev_kv: true,
         }),
         9..=14 => lease_command(chance),
-        15..=21 if !seen.rights.are_enabled => enable_auth_step(chance),
+        15..=21 if !model.auth.are_enabled => enable_auth_step(chance),
         // Make most permission changes while authentication is disabled, because each change
         // invalidates the credentials of all pending commands.
-        22..=44 if !seen.rights.are_enabled => auth_command(chance),
+        22..=44 if !model.auth.are_enabled => auth_command(chance),
         15..=18 => {
             user = pick(chance, &["root", "root", "root", &user]);
             auth_command(chance)
@@ -58,7 +58,7 @@ pub fn command(chance: &mut Chance<'_>, seen: &Model) -> Vec<u8> {
     };
     let caller = Caller {
         user,
-        auth_revision: seen.rights.revision,
+        auth_revision: model.auth.revision,
     };
     encode_for(Some(caller), kind).to_vec()
 }

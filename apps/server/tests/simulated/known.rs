@@ -11,10 +11,10 @@ use parking_lot::Mutex;
 use crate::model::Model;
 
 #[derive(Clone, Default)]
-pub struct KnownStates(Arc<Mutex<Seen>>);
+pub struct KnownStates(Arc<Mutex<States>>);
 
 #[derive(Default)]
-struct Seen {
+struct States {
     /// The hashes of the stores' contents, keyed by digest and compacted revision. The key includes
     /// the compacted revision because compaction changes the hash but not the digest. The first
     /// store to reach a state records its hash, and every other store that reaches the same state
@@ -55,7 +55,7 @@ impl KnownStates {
     }
 
     /// Records the model for the store's state after a command.
-    pub fn note(&self, store: &Store, model: Model) {
+    pub fn record(&self, store: &Store, model: Model) {
         self.0.lock().models.insert(digest(store), Arc::new(model));
     }
 

@@ -43,7 +43,7 @@ use crate::model::{Model, Outcome};
 use crate::watchers::Watchers;
 
 const PATH: &str = "machine/store";
-const HALF_MADE: &str = "machine/store.new";
+const PARTIAL_STORE: &str = "machine/store.new";
 /// The number of commits per flush, which approximates the store's real two-second flush interval.
 const COMMITS_PER_FLUSH: u64 = 30;
 /// The default number of seeds.
@@ -59,7 +59,7 @@ const SITUATIONS: [&str; 6] = [
 ];
 /// The minimum time for which a lease must last. It allows for the clock of a new leader to lag by
 /// one message delay.
-const TTL_LEAST: Duration = Duration::from_secs(1);
+const TTL_MIN: Duration = Duration::from_secs(1);
 
 /// The simulated file of the store, as a backend for redb.
 struct File {
@@ -119,9 +119,9 @@ impl Simulated {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 // As on a real disk, a new file is renamed to its final name only after it has been
                 // completely written.
-                let half_made = disk.create(Path::new(HALF_MADE))?;
-                store_in(disk, HALF_MADE, half_made)?;
-                disk.rename(Path::new(HALF_MADE), Path::new(PATH))?;
+                let half_made = disk.create(Path::new(PARTIAL_STORE))?;
+                store_in(disk, PARTIAL_STORE, half_made)?;
+                disk.rename(Path::new(PARTIAL_STORE), Path::new(PATH))?;
                 disk.sync_dir(Path::new("machine"))?;
                 store_in(disk, PATH, disk.open(Path::new(PATH))?)?
             }
@@ -175,8 +175,8 @@ impl Simulated {
             Err(Rejection::Auth(AuthRejection::Denied)) => Outcome::Denied,
             Err(_) => Outcome::Failed,
         };
-        let needs_permission = model.rights.are_enabled
-            && !model.rights.is_root(&caller.user)
+        let needs_permission = model.auth.are_enabled
+            && !model.auth.is_root(&caller.user)
             && matches!(kind, Kind::Put(_) | Kind::DeleteRange(_));
         let expected = model.apply(&caller, kind.clone());
         assert_eq!(outcome, expected, "{kind:?} of {caller:?} at {position}");
@@ -190,7 +190,7 @@ impl Simulated {
                 .count("a caller was missing or had an outdated auth revision", 1),
             Outcome::Done | Outcome::Failed => {}
         }
-        self.known.note(&self.store, model);
+        self.known.record(&self.store, model);
         applied
     }
 }
@@ -214,14 +214,15 @@ impl RawStateMachine for Simulated {
             Some(Kind::LeaseGrant(granted)) => drop(self.granted.insert(granted.id, time)),
             Some(Kind::LeaseRevoke(revoked)) => drop(self.granted.remove(&revoked.id)),
             // If the lease still exists, the command referred to an earlier lease with the same ID.
-            Some(Kind::ExpireLease(ended))
-                if self.store.reader().lease(ended.id, false).is_none() =>
+            Some(Kind::ExpireLease(expiry))
+                if self.store.reader().lease(expiry.id, false).is_none() =>
             {
-                let lived = self.granted.remove(&ended.id);
-                let lived = lived.map(|granted| Duration::from_nanos(time.saturating_sub(granted)));
+                let lifetime = self.granted.remove(&expiry.id);
+                let lifetime =
+                    lifetime.map(|granted| Duration::from_nanos(time.saturating_sub(granted)));
                 assert!(
-                    lived.is_none_or(|lived| lived >= TTL_LEAST),
-                    "a lease expired after only {lived:?}"
+                    lifetime.is_none_or(|lifetime| lifetime >= TTL_MIN),
+                    "a lease expired after only {lifetime:?}"
                 );
             }
             _ => {}
@@ -242,8 +243,8 @@ impl RawStateMachine for Simulated {
 }
 
 impl DurableStateMachine for Simulated {
-    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
-        self.store.commit(upto, library)?;
+    fn commit(&mut self, up_to: LogId, library: &LibraryState) -> io::Result<()> {
+        self.store.commit(up_to, library)?;
         self.commits += 1;
         if self.commits.is_multiple_of(COMMITS_PER_FLUSH) {
             self.store.flush().map_err(io::Error::other)?;
@@ -277,7 +278,7 @@ impl LeaderTasks for Leases {
         let lessor = self.lessor.iter();
         let ends = lessor.flat_map(|lessor| {
             let due = lessor.due(time).into_iter();
-            due.map(|lease| (lease.id, lessor.end(lease)))
+            due.map(|lease| (lease.id, lessor.expiry_command(lease)))
         });
         let encoded = ends.map(|(id, (end, _))| (id as u64, encode(end).into()));
         encoded.collect()
@@ -288,11 +289,11 @@ impl LeaderTasks for Leases {
             .as_ref()
             .expect("replica should have been leader");
         // If the revocation was rejected, the lease becomes due again.
-        drop(lessor.ended(number as i64, outcome));
+        drop(lessor.handle_outcome(number as i64, outcome));
     }
     fn left(&self) -> Option<String> {
-        let left = self.reader.leases();
-        (!left.is_empty()).then(|| format!("the leases {left:?} never expired"))
+        let remaining = self.reader.leases();
+        (!remaining.is_empty()).then(|| format!("the leases {remaining:?} never expired"))
     }
 }
 
@@ -356,6 +357,6 @@ fn reelected_leader_expires_a_lease_again() {
         let lessor = Lessor::lead(store.reader(), term, term * MINUTE);
         assert_eq!(lessor.due((term + 1) * MINUTE).len(), 1, "term {term}");
         let lost = Err(ProposeError::Unknown(UnknownCause::Timeout));
-        assert_eq!(lessor.ended(7, lost), Ok(()));
+        assert_eq!(lessor.handle_outcome(7, lost), Ok(()));
     }
 }

@@ -29,7 +29,7 @@ pub struct Model {
     keys: BTreeMap<u8, KeyValue>,
     leases: BTreeSet<i64>,
     pub events: imbl::Vector<Event>,
-    pub rights: AuthModel,
+    pub auth: AuthModel,
 }
 
 #[derive(Clone, Default)]
@@ -58,25 +58,25 @@ impl Model {
     }
 
     fn rejection(&self, caller: &Caller, command: &Kind) -> Option<Outcome> {
-        let rights = &self.rights;
+        let auth = &self.auth;
         let user = &caller.user;
-        let may_write = |key: u8| rights.allow(user, key, Type::Write);
-        let may_swap = |key: u8| may_write(key) && rights.allow(user, key, Type::Read);
-        let may_end = |lease| self.keys_of(lease).into_iter().all(may_write);
+        let may_write = |key: u8| auth.allow(user, key, Type::Write);
+        let may_swap = |key: u8| may_write(key) && auth.allow(user, key, Type::Read);
+        let may_revoke = |lease| self.keys_of(lease).into_iter().all(may_write);
         let is_allowed = match command {
-            Kind::Put(put) => may_swap(put.key[0]) && may_end(put.lease),
+            Kind::Put(put) => may_swap(put.key[0]) && may_revoke(put.lease),
             // An empty range requires permission on its first key.
             Kind::DeleteRange(request) => {
                 may_swap(request.key[0]) && (request.key[0]..request.range_end[0]).all(may_swap)
             }
-            Kind::LeaseRevoke(request) => rights.users.contains_key(user) && may_end(request.id),
+            Kind::LeaseRevoke(request) => auth.users.contains_key(user) && may_revoke(request.id),
             Kind::Compact(_) | Kind::RaiseRevision(_) => return None,
             Kind::LeaseGrant(_) | Kind::ExpireLease(_) => return None,
-            _ => rights.is_root(user),
+            _ => auth.is_root(user),
         };
-        if !rights.are_enabled {
+        if !auth.are_enabled {
             None
-        } else if user.is_empty() || caller.auth_revision != rights.revision {
+        } else if user.is_empty() || caller.auth_revision != auth.revision {
             Some(Outcome::Unknown)
         } else {
             (!is_allowed).then_some(Outcome::Denied)
@@ -96,9 +96,9 @@ impl Model {
             Kind::RaiseRevision(request) => {
                 self.raised += request.by as i64;
                 // This invalidates all tokens.
-                self.rights.revision += 1_000_000 * u64::from(!self.rights.users.is_empty());
+                self.auth.revision += 1_000_000 * u64::from(!self.auth.users.is_empty());
             }
-            other => self.rights.manage(other)?,
+            other => self.auth.manage(other)?,
         }
         Some(())
     }
@@ -108,11 +108,11 @@ impl Model {
     }
 
     fn keys_of(&self, lease: i64) -> Vec<u8> {
-        let bound = self
+        let attached = self
             .keys
             .iter()
             .filter(|(_, kv)| lease != 0 && kv.lease == lease);
-        bound.map(|(key, _)| *key).collect()
+        attached.map(|(key, _)| *key).collect()
     }
 
     fn put(&mut self, put: PutRequest) -> Option<()> {
@@ -130,7 +130,7 @@ impl Model {
             version: prev_kv.as_ref().map_or(1, |prev| prev.version + 1),
         };
         self.keys.insert(kv.key[0], kv.clone());
-        self.note(EventType::Put, kv, prev_kv);
+        self.record(EventType::Put, kv, prev_kv);
         Some(())
     }
 
@@ -143,7 +143,7 @@ impl Model {
                 ..KeyValue::default()
             };
             let prev_kv = self.keys.remove(&key);
-            self.note(EventType::Delete, kv, prev_kv);
+            self.record(EventType::Delete, kv, prev_kv);
         }
     }
 
@@ -153,7 +153,7 @@ impl Model {
         Some(())
     }
 
-    fn note(&mut self, kind: EventType, kv: KeyValue, prev_kv: Option<KeyValue>) {
+    fn record(&mut self, kind: EventType, kv: KeyValue, prev_kv: Option<KeyValue>) {
         self.events.push_back(Event {
             r#type: kind.into(),
             kv: Some(kv),
@@ -169,11 +169,11 @@ impl AuthModel {
             .is_some_and(|roles| roles.contains("root"))
     }
 
-    fn allow(&self, user: &str, key: u8, wanted: Type) -> bool {
+    fn allow(&self, user: &str, key: u8, filter: Type) -> bool {
         let roles = self.users.get(user).into_iter().flatten();
         let mut permissions = roles.filter_map(|role| self.roles.get(role)).flatten();
         let allows = |(&(first, end), granted): (&(u8, u8), &Type)| {
-            (first..end).contains(&key) && [wanted, Type::Readwrite].contains(granted)
+            (first..end).contains(&key) && [filter, Type::Readwrite].contains(granted)
         };
         self.is_root(user) || permissions.any(allows)
     }

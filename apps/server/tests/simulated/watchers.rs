@@ -23,10 +23,10 @@ use crate::model::Model;
 /// reads rarely forces the server to load events from the store's file.
 const WATCHERS: [(u8, u8, u64); 3] = [(b'a', b'z', 1), (b'c', b'e', 5), (b'a', b'p', 23)];
 /// The number of commits after which a watcher is replaced.
-const STAY: u64 = 71;
+const WATCHER_LIFETIME: u64 = 71;
 /// A timeout that detects a deadlock. Because the runtime's clock is paused, the timeout expires as
 /// soon as all tasks are blocked, and never before.
-const FOR_EVER: Duration = Duration::from_secs(3600);
+const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(3600);
 
 pub struct Watchers {
     runtime: Runtime,
@@ -38,7 +38,7 @@ pub struct Watchers {
 
 struct Watcher {
     follow: EventFollower,
-    wanted: EventFilter,
+    filter: EventFilter,
     /// The first revision that the watcher has not yet received.
     next: i64,
 }
@@ -48,7 +48,7 @@ impl Watchers {
         let mut runtime = Builder::new_current_thread();
         let mut watchers = Self {
             runtime: runtime.enable_time().start_paused(true).build()?,
-            hub: Arc::new(Hub::new(reader.clone(), FOR_EVER)),
+            hub: Arc::new(Hub::new(reader.clone(), DEADLOCK_TIMEOUT)),
             reader,
             all: Vec::new(),
             known,
@@ -63,14 +63,14 @@ impl Watchers {
     /// restart.
     fn new_watcher(&self, number: usize) -> Watcher {
         let (first, end, _) = WATCHERS[number];
-        let wanted = EventFilter {
+        let filter = EventFilter {
             range_end: vec![end].into(),
             prev_kv: true,
             ..EventFilter::key(vec![first].into())
         };
         let revision = self.reader.revision();
-        let behind = [0, 3, 12, 40, -5][(revision as usize + number) % 5];
-        Watcher::new(&self.hub, wanted, (revision + 1 - behind).max(1))
+        let lag = [0, 3, 12, 40, -5][(revision as usize + number) % 5];
+        Watcher::new(&self.hub, filter, (revision + 1 - lag).max(1))
     }
 
     /// Runs the watchers that are due after `commits` commits.
@@ -78,8 +78,8 @@ impl Watchers {
     /// # Errors
     /// Returns an error if the store has failed.
     pub fn listen(&mut self, commits: u64, model: &Model, is_restored: bool) -> io::Result<()> {
-        for (number, (_, _, every)) in WATCHERS.into_iter().enumerate() {
-            if commits.is_multiple_of(every) {
+        for (number, (_, _, interval)) in WATCHERS.into_iter().enumerate() {
+            if commits.is_multiple_of(interval) {
                 let received = self.catch_up(number, model)?;
                 self.known.count("a watcher received an event", received);
                 let by_snapshot = received * u64::from(is_restored);
@@ -87,8 +87,8 @@ impl Watchers {
                     .count("a watcher received an event from a snapshot", by_snapshot);
             }
         }
-        if commits.is_multiple_of(STAY) {
-            let number = (commits / STAY) as usize % WATCHERS.len();
+        if commits.is_multiple_of(WATCHER_LIFETIME) {
+            let number = (commits / WATCHER_LIFETIME) as usize % WATCHERS.len();
             self.all[number] = self.new_watcher(number);
         }
         Ok(())
@@ -113,7 +113,7 @@ impl Watchers {
                 );
                 self.known
                     .count("a watcher's next events were compacted", 1);
-                *watcher = Watcher::new(&self.hub, watcher.wanted.clone(), compacted);
+                *watcher = Watcher::new(&self.hub, watcher.filter.clone(), compacted);
                 continue;
             };
             let last = received.last().map_or(next, revision);
@@ -138,31 +138,31 @@ impl Watchers {
         let next = watcher.next;
         // Wait until the watch hub is idle, because concurrent access to the simulated disk would
         // make the run nondeterministic.
-        let answer = async {
-            hub.reach(hub.revisions().0).await;
+        let response = async {
+            hub.wait_dispatched(hub.revisions().0).await;
             watcher.follow.next().await
         };
-        let answer = self.runtime.block_on(async {
+        let response = self.runtime.block_on(async {
             tokio::select! {
                 biased;
                 () = hub.run() => None,
-                answer = timeout(FOR_EVER, answer) => Some(answer),
+                response = timeout(DEADLOCK_TIMEOUT, response) => Some(response),
             }
         });
         if let Some(failure) = self.reader.failure() {
             return Err(failure.into());
         }
-        let answer = answer.expect("hub should run while the store works");
-        let answer = answer.unwrap_or_else(|_| panic!("a watcher is stuck at revision {next}"));
-        Ok(answer.expect("store should not fail"))
+        let response = response.expect("hub should run while the store works");
+        let response = response.unwrap_or_else(|_| panic!("a watcher is stuck at revision {next}"));
+        Ok(response.expect("store should not fail"))
     }
 }
 
 impl Watcher {
-    fn new(hub: &Arc<Hub>, wanted: EventFilter, next: i64) -> Self {
+    fn new(hub: &Arc<Hub>, filter: EventFilter, next: i64) -> Self {
         Self {
-            follow: EventFollower::new(hub, wanted.clone(), next),
-            wanted,
+            follow: EventFollower::new(hub, filter.clone(), next),
+            filter,
             next,
         }
     }
@@ -170,7 +170,7 @@ impl Watcher {
     /// Returns the events that the watcher has yet to receive, omitting previous values from
     /// compacted revisions.
     fn due(&self, model: &Model, compacted: i64) -> Vec<Event> {
-        let keys = &self.wanted.key..&self.wanted.range_end;
+        let keys = &self.filter.key..&self.filter.range_end;
         let is_wanted =
             |event: &&Event| event.kv.as_ref().is_some_and(|kv| keys.contains(&&kv.key));
         let new = model

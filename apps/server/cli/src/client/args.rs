@@ -319,16 +319,16 @@ pub(super) fn range(
         let text = "a range end, --prefix and --from-key are mutually exclusive".to_owned();
         return Err(ClientError::Usage(text));
     }
-    let all = Bytes::from_static(&[0]);
+    let zero = Bytes::from_static(&[0]);
     // If the start key of a range is empty, the range starts at the smallest possible key.
     let first = if key.is_empty() && (prefix || from_key) {
-        all.clone()
+        zero.clone()
     } else {
         Bytes::copy_from_slice(key.as_bytes())
     };
     let end = match end {
         Some(end) => Bytes::copy_from_slice(end.as_bytes()),
-        None if from_key => all,
+        None if from_key => zero,
         None if prefix => prefix_end(key.as_bytes()),
         None => Bytes::new(),
     };

@@ -8,23 +8,23 @@ use tonic::Response;
 use super::{ClientError, Connection, Endpoints, Kind, runtime};
 use crate::progress;
 
-/// Downloads a backup from a running server and passes each chunk to `take`.
+/// Downloads a backup from a running server and passes each chunk to `on_chunk`.
 ///
 /// # Errors
-/// Returns an error if the download fails or `take` returns an error.
+/// Returns an error if the download fails or `on_chunk` returns an error.
 pub fn receive_backup<E: From<ClientError>>(
     connection: &Connection,
-    mut take: impl FnMut(Bytes) -> Result<(), E>,
+    mut on_chunk: impl FnMut(Bytes) -> Result<(), E>,
 ) -> Result<(), E> {
     let runtime = runtime().map_err(ClientError::from)?;
     runtime.block_on(async {
         let endpoints = Endpoints::new(connection)?;
-        let call = |channel| async move {
+        let send_request = |channel| async move {
             let mut client = MaintenanceClient::new(channel);
             let chunks = client.snapshot(SnapshotRequest {}).await;
             chunks.map(Response::into_inner)
         };
-        let mut chunks = endpoints.first(Kind::Read, call).await?;
+        let mut chunks = endpoints.first(Kind::Read, send_request).await?;
         let bar = progress::bytes("saving", 0);
         loop {
             let chunk = endpoints.timed(Kind::Read, chunks.message()).await;
@@ -33,7 +33,7 @@ pub fn receive_backup<E: From<ClientError>>(
             };
             bar.inc(chunk.blob.len() as u64);
             bar.set_length(bar.position() + chunk.remaining_bytes);
-            take(chunk.blob)?;
+            on_chunk(chunk.blob)?;
         }
     })
 }

@@ -5,7 +5,7 @@ use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use tonic::Response;
 
-use super::endpoints::plain;
+use super::endpoints::clone_request;
 use super::{
     ClientError, DeleteRangeRequest, Endpoints, Kind, Printer, PutRequest, RangeRequest,
     StatusRequest,
@@ -15,8 +15,8 @@ use super::{
 macro_rules! send_request {
     ($endpoints:expr, $kind:expr, $client:ident.$method:ident($request:expr)) => {{
         let request = $request;
-        let call = |channel: $crate::client::credentials::Connected| {
-            let request = $crate::client::endpoints::plain(&request);
+        let call = |channel: $crate::client::credentials::AuthenticatedChannel| {
+            let request = $crate::client::endpoints::clone_request(&request);
             async move {
                 let answer = $client::new(channel).$method(request).await;
                 answer.map(tonic::Response::into_inner)
@@ -32,8 +32,8 @@ pub async fn put(
     request: PutRequest,
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
-    let call = |channel| {
-        let request = plain(&request);
+    let send_request = |channel| {
+        let request = clone_request(&request);
         async move {
             KvClient::new(channel)
                 .put(request)
@@ -41,21 +41,21 @@ pub async fn put(
                 .map(Response::into_inner)
         }
     };
-    printer.put(&endpoints.first(Kind::Write, call).await?)
+    printer.put(&endpoints.first(Kind::Write, send_request).await?)
 }
 
 pub async fn get(
     endpoints: &Endpoints,
     request: RangeRequest,
 ) -> Result<RangeResponse, ClientError> {
-    let call = |channel| {
-        let request = plain(&request);
+    let send_request = |channel| {
+        let request = clone_request(&request);
         // Remove the response size limit. The limit protects against untrusted servers, which is
         // unnecessary here because the user chose this server.
         let mut client = KvClient::new(channel).max_decoding_message_size(usize::MAX);
         async move { client.range(request).await.map(Response::into_inner) }
     };
-    endpoints.first(Kind::Read, call).await
+    endpoints.first(Kind::Read, send_request).await
 }
 
 pub async fn del(
@@ -63,42 +63,42 @@ pub async fn del(
     request: DeleteRangeRequest,
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
-    let call = |channel| {
-        let request = plain(&request);
+    let send_request = |channel| {
+        let request = clone_request(&request);
         let mut client = KvClient::new(channel).max_decoding_message_size(usize::MAX);
         async move { client.delete_range(request).await.map(Response::into_inner) }
     };
-    printer.del(&endpoints.first(Kind::Write, call).await?)
+    printer.del(&endpoints.first(Kind::Write, send_request).await?)
 }
 
 pub async fn status(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), ClientError> {
-    let call = |channel| async move {
-        let answer = MaintenanceClient::new(channel)
+    let send_request = |channel| async move {
+        let response = MaintenanceClient::new(channel)
             .status(StatusRequest {})
             .await;
-        answer.map(Response::into_inner)
+        response.map(Response::into_inner)
     };
-    let (answered, all) = split(endpoints.each(call).await);
-    printer.status(&answered)?;
-    all
+    let (responses, outcome) = split(endpoints.each(send_request).await);
+    printer.status(&responses)?;
+    outcome
 }
 
 /// Returns the successful responses, and an error that lists the endpoints that failed.
 pub fn split<T>(
-    answers: Vec<(String, Result<T, String>)>,
+    results: Vec<(String, Result<T, String>)>,
 ) -> (Vec<(String, T)>, Result<(), ClientError>) {
-    let mut answered = Vec::new();
+    let mut responses = Vec::new();
     let mut failed = Vec::new();
-    for (endpoint, answer) in answers {
-        match answer {
-            Ok(answer) => answered.push((endpoint, answer)),
+    for (endpoint, result) in results {
+        match result {
+            Ok(result) => responses.push((endpoint, result)),
             Err(reason) => failed.push(format!("{endpoint}: {reason}")),
         }
     }
-    let all = if failed.is_empty() {
+    let outcome = if failed.is_empty() {
         Ok(())
     } else {
         Err(ClientError::Unreachable(failed.join("; ")))
     };
-    (answered, all)
+    (responses, outcome)
 }

@@ -14,7 +14,7 @@ use tonic::{Request, Status};
 use super::{ClientError, terminal};
 
 /// A channel that attaches the auth token to each request.
-pub type Connected = InterceptedService<Channel, Token>;
+pub type AuthenticatedChannel = InterceptedService<Channel, Token>;
 
 /// The authentication options.
 #[derive(Args, Clone)]
@@ -58,11 +58,11 @@ impl Credentials {
                 .map_err(|_| ClientError::Usage("the auth token is not valid ASCII".into()))?;
             return Ok(Some(Credential::Token(Token(Some(token)))));
         }
-        let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
-        let Some(user) = given(&self.user) else {
+        let non_empty = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
+        let Some(user) = non_empty(&self.user) else {
             return Ok(None);
         };
-        let (name, password) = match (given(&self.password), user.split_once(':')) {
+        let (name, password) = match (non_empty(&self.password), user.split_once(':')) {
             (Some(password), _) => (user, password),
             (None, Some((name, password))) => (name.into(), password.into()),
             (None, None) => (user, terminal::password()?),
@@ -91,7 +91,7 @@ impl Interceptor for Token {
 pub async fn authenticated_channel(
     channel: Channel,
     credential: Option<&Credential>,
-) -> Result<Connected, Status> {
+) -> Result<AuthenticatedChannel, Status> {
     let token = match credential {
         Some(Credential::Password(request)) => {
             Token(token(channel.clone(), request.clone()).await?)
@@ -107,11 +107,11 @@ async fn token(
     credential: AuthenticateRequest,
 ) -> Result<Option<MetadataValue<Ascii>>, Status> {
     match AuthClient::new(channel).authenticate(credential).await {
-        Ok(answer) => {
-            let token = answer.into_inner().token.parse();
-            let unusable =
+        Ok(response) => {
+            let token = response.into_inner().token.parse();
+            let invalid =
                 |_| Status::internal("the server returned an auth token that is not valid ASCII");
-            token.map(Some).map_err(unusable)
+            token.map(Some).map_err(invalid)
         }
         // No token is needed while authentication is disabled.
         Err(status) if status.message() == "etcdserver: authentication is not enabled" => Ok(None),

@@ -10,14 +10,14 @@ use tokio_rustls::rustls::ClientConfig;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
-use super::credentials::{Connected, Credential, authenticated_channel};
+use super::credentials::{AuthenticatedChannel, Credential, authenticated_channel};
 use super::{ClientError, Connection, tls, tls_hint};
 
 /// The status message for a write that timed out.
 pub const WRITE_TIMED_OUT: &str = "request timed out; the outcome is unknown";
 
 /// The backoff before retrying all endpoints.
-pub const PAUSE: Duration = Duration::from_millis(500);
+pub const BACKOFF: Duration = Duration::from_millis(500);
 /// The interval between HTTP/2 pings while a request is pending. etcd closes connections that send
 /// pings too frequently.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -86,53 +86,57 @@ impl Endpoints {
     pub async fn first<T, F>(
         &self,
         kind: Kind,
-        call: impl Fn(Connected) -> F,
+        send_request: impl Fn(AuthenticatedChannel) -> F,
     ) -> Result<T, ClientError>
     where
         F: Future<Output = Result<T, Status>>,
     {
         let mut failures = Vec::new();
-        let mut has_answer = false;
+        let mut has_response = false;
         for (name, endpoint) in &self.endpoints {
             match self.connect(endpoint).await {
-                Err(error) => failures.push(format!("{name}: {}", innermost(&error))),
-                Ok(channel) => match self.timed(kind, self.call(channel, &call)).await {
+                Err(error) => failures.push(format!("{name}: {}", root_cause(&error))),
+                Ok(channel) => match self.timed(kind, self.call(channel, &send_request)).await {
                     Err(status) if may_fail_over(kind, &status) => {
-                        has_answer |= !is_transport_error(&status);
-                        failures.push(format!("{name}: {}", text_of(&status)));
+                        has_response |= !is_transport_error(&status);
+                        failures.push(format!("{name}: {}", error_message(&status)));
                     }
-                    answer => return Ok(answer?),
+                    result => return Ok(result?),
                 },
             }
         }
         let failures = failures.join("; ");
-        Err(if has_answer {
-            ClientError::Unable(failures)
+        Err(if has_response {
+            ClientError::Unavailable(failures)
         } else {
             ClientError::Unreachable(failures)
         })
     }
 
     /// Connects to the first reachable endpoint and returns a reusable channel.
-    pub async fn connect_to_any(&self) -> Result<Connected, ClientError> {
+    pub async fn connect_to_any(&self) -> Result<AuthenticatedChannel, ClientError> {
         let mut failures = Vec::new();
         for (name, endpoint) in &self.endpoints {
             match self.connect(endpoint).await {
                 Ok(channel) => {
                     return Ok(authenticated_channel(channel, self.credential.as_ref()).await?);
                 }
-                Err(error) => failures.push(format!("{name}: {}", innermost(&error))),
+                Err(error) => failures.push(format!("{name}: {}", root_cause(&error))),
             }
         }
         Err(ClientError::Unreachable(failures.join("; ")))
     }
 
     /// Authenticates on `channel`, then sends the request.
-    async fn call<T, F>(&self, channel: Channel, call: impl Fn(Connected) -> F) -> Result<T, Status>
+    async fn call<T, F>(
+        &self,
+        channel: Channel,
+        send_request: impl Fn(AuthenticatedChannel) -> F,
+    ) -> Result<T, Status>
     where
         F: Future<Output = Result<T, Status>>,
     {
-        call(authenticated_channel(channel, self.credential.as_ref()).await?).await
+        send_request(authenticated_channel(channel, self.credential.as_ref()).await?).await
     }
 
     async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
@@ -145,12 +149,12 @@ impl Endpoints {
 
     /// Returns a copy that contains only the endpoint called `name`.
     pub fn only(&self, name: &str) -> Self {
-        let named = self
+        let matching = self
             .endpoints
             .iter()
             .filter(|(candidate, _)| candidate == name);
         Self {
-            endpoints: named.cloned().collect(),
+            endpoints: matching.cloned().collect(),
             ..self.clone()
         }
     }
@@ -158,33 +162,33 @@ impl Endpoints {
     /// Sends a read request to every endpoint.
     pub async fn each<T, F>(
         &self,
-        call: impl Fn(Connected) -> F,
+        send_request: impl Fn(AuthenticatedChannel) -> F,
     ) -> Vec<(String, Result<T, String>)>
     where
         F: Future<Output = Result<T, Status>>,
     {
-        let mut answers = Vec::new();
+        let mut results = Vec::new();
         for (name, endpoint) in &self.endpoints {
-            let answer = match self.connect(endpoint).await {
-                Err(error) => Err(innermost(&error)),
+            let result = match self.connect(endpoint).await {
+                Err(error) => Err(root_cause(&error)),
                 Ok(channel) => self
-                    .timed(Kind::Read, self.call(channel, &call))
+                    .timed(Kind::Read, self.call(channel, &send_request))
                     .await
-                    .map_err(|status| text_of(&status)),
+                    .map_err(|status| error_message(&status)),
             };
-            answers.push((name.clone(), answer));
+            results.push((name.clone(), result));
         }
-        answers
+        results
     }
 
-    /// Awaits `call`, subject to the command timeout.
+    /// Awaits `send_request`, subject to the command timeout.
     pub async fn timed<T>(
         &self,
         kind: Kind,
-        call: impl Future<Output = Result<T, Status>>,
+        send_request: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
-        let answer = tokio::time::timeout(self.command_timeout, call).await;
-        answer.unwrap_or_else(|_| {
+        let result = tokio::time::timeout(self.command_timeout, send_request).await;
+        result.unwrap_or_else(|_| {
             Err(Status::deadline_exceeded(match kind {
                 Kind::Read => "request timed out",
                 Kind::Write => WRITE_TIMED_OUT,
@@ -216,15 +220,15 @@ pub fn is_transport_error(status: &Status) -> bool {
 }
 
 /// Returns `true` if the server is unreachable or unavailable.
-pub fn is_lost(status: &Status) -> bool {
+pub fn is_unavailable(status: &Status) -> bool {
     status.code() == Code::Unavailable || is_transport_error(status)
 }
 
-fn text_of(status: &Status) -> String {
+fn error_message(status: &Status) -> String {
     if is_transport_error(status) {
         format!(
             "the endpoint is not serving client requests: {}{}",
-            innermost(status),
+            root_cause(status),
             tls_hint(status)
         )
     } else {
@@ -234,17 +238,17 @@ fn text_of(status: &Status) -> String {
 
 /// Returns the message of the root cause, followed by a hint if one applies. The root cause is used
 /// because tonic's top-level message is only "transport error".
-fn innermost(error: &dyn std::error::Error) -> String {
+fn root_cause(error: &dyn std::error::Error) -> String {
     let mut error = error;
     while let Some(source) = error.source() {
         error = source;
     }
     let text = error.to_string();
-    let advice = tls::advice(&text);
-    text + advice
+    let hint = tls::hint(&text);
+    text + hint
 }
 
 /// Wraps a copy of `request` without metadata.
-pub fn plain<T: Clone>(request: &T) -> Request<T> {
+pub fn clone_request<T: Clone>(request: &T) -> Request<T> {
     Request::new(request.clone())
 }

@@ -66,17 +66,17 @@ pub async fn lease(
         LeaseCommand::Revoke { id } => {
             let request = LeaseRevokeRequest { id };
             let revoked = send_request!(endpoints, Kind::Write, LeaseClient.lease_revoke(request));
-            let revoked = revoked.map_err(|error| error.about(format!("{id:016x}")))?;
+            let revoked = revoked.map_err(|error| error.with_arguments(format!("{id:016x}")))?;
             printer.done(format!("lease {id:016x} revoked"), &revoked.header)
         }
         LeaseCommand::TimeToLive { id, keys } => {
             let request = LeaseTimeToLiveRequest { id, keys };
-            let left = send_request!(
+            let response = send_request!(
                 endpoints,
                 Kind::Read,
                 LeaseClient.lease_time_to_live(request)
             )?;
-            printer.lease_time_to_live(&left, keys)
+            printer.lease_time_to_live(&response, keys)
         }
         LeaseCommand::List => {
             let request = LeaseLeasesRequest {};
@@ -98,14 +98,14 @@ async fn keep_alive(
 ) -> Result<(), ClientError> {
     let mut renewal = Renewal::new(endpoints, id);
     loop {
-        let answer = renewal.next().await?;
-        if answer.ttl > 0 {
-            printer.lease_kept(&answer)?;
+        let response = renewal.next().await?;
+        if response.ttl > 0 {
+            printer.lease_renewed(&response)?;
         } else if once {
             let status = tonic::Status::not_found("etcdserver: requested lease not found");
-            return Err(ClientError::from(status).about(format!("{id:016x}")));
+            return Err(ClientError::from(status).with_arguments(format!("{id:016x}")));
         } else {
-            return printer.lease_ended(id);
+            return printer.lease_expired(id);
         }
         if once {
             return Ok(());

@@ -56,7 +56,7 @@ pub async fn endpoint(
 }
 
 async fn health(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), ClientError> {
-    let call = |channel| async move {
+    let send_request = |channel| async move {
         let started_at = Instant::now();
         let request = RangeRequest {
             key: "health".into(),
@@ -65,9 +65,9 @@ async fn health(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), Clie
         KvClient::new(channel).range(request).await?;
         Ok(started_at.elapsed())
     };
-    let (healthy, all) = split(endpoints.each(call).await);
+    let (healthy, outcome) = split(endpoints.each(send_request).await);
     printer.health(&healthy)?;
-    all
+    outcome
 }
 
 async fn hashes(
@@ -75,14 +75,14 @@ async fn hashes(
     revision: i64,
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
-    let call = |channel| async move {
+    let send_request = |channel| async move {
         let request = HashKvRequest { revision };
-        let answer = MaintenanceClient::new(channel).hash_kv(request).await;
-        answer.map(Response::into_inner)
+        let response = MaintenanceClient::new(channel).hash_kv(request).await;
+        response.map(Response::into_inner)
     };
-    let (hashes, all) = split(endpoints.each(call).await);
+    let (hashes, outcome) = split(endpoints.each(send_request).await);
     printer.hashes(&hashes)?;
-    all
+    outcome
 }
 
 /// Lists or disarms alarms on every endpoint, because alarms are local to each member.
@@ -99,28 +99,28 @@ pub async fn alarm(
         action: action.into(),
         ..AlarmRequest::default()
     };
-    let call = |channel| async move {
-        let answer = MaintenanceClient::new(channel).alarm(request).await;
-        answer.map(|answer| answer.into_inner().alarms)
+    let send_request = |channel| async move {
+        let response = MaintenanceClient::new(channel).alarm(request).await;
+        response.map(|response| response.into_inner().alarms)
     };
-    let (alarms, all) = split(endpoints.each(call).await);
+    let (alarms, outcome) = split(endpoints.each(send_request).await);
     let alarms: Vec<_> = alarms.into_iter().flat_map(|(_, alarms)| alarms).collect();
     printer.alarms(&alarms)?;
-    all
+    outcome
 }
 
 pub async fn defrag(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), ClientError> {
-    let call = |channel| async move {
+    let send_request = |channel| async move {
         let mut client = MaintenanceClient::new(channel);
         client.defragment(DefragmentRequest {}).await
     };
-    let sign = progress::busy("defragmenting");
-    let (done, all) = split(endpoints.each(call).await);
-    drop(sign);
-    for (endpoint, _) in done {
+    let spinner = progress::busy("defragmenting");
+    let (defragmented, outcome) = split(endpoints.each(send_request).await);
+    drop(spinner);
+    for (endpoint, _) in defragmented {
         printer.defragmented(&endpoint)?;
     }
-    all
+    outcome
 }
 
 /// The arguments of `compaction`.
@@ -140,8 +140,8 @@ pub async fn compact(
 ) -> Result<(), ClientError> {
     let CompactionArgs { revision, physical } = args;
     let request = CompactionRequest { revision, physical };
-    let sign = progress::busy("compacting");
+    let spinner = progress::busy("compacting");
     send_request!(endpoints, Kind::Write, KvClient.compact(request))?;
-    drop(sign);
+    drop(spinner);
     printer.compacted(revision)
 }

@@ -20,7 +20,7 @@ pub async fn member(
 ) -> Result<(), ClientError> {
     let arguments = command.arguments();
     let changed = change(endpoints, command, printer).await;
-    changed.map_err(|error| error.about(arguments))
+    changed.map_err(|error| error.with_arguments(arguments))
 }
 
 async fn change(
@@ -33,30 +33,45 @@ async fn change(
         MemberCommand::List => list(endpoints, printer).await,
         MemberCommand::Remove(args) => {
             let request = args.remove()?;
-            let answer =
+            let response =
                 send_request!(endpoints, Kind::Write, ClusterClient.member_remove(request))?;
-            printer.member_changed(args.id()?, "removed from", &answer.header, &answer.members)
+            printer.member_changed(
+                args.id()?,
+                "removed from",
+                &response.header,
+                &response.members,
+            )
         }
         MemberCommand::Promote(args) => {
             let request = args.promote()?;
-            let answer = send_request!(
+            let response = send_request!(
                 endpoints,
                 Kind::Write,
                 ClusterClient.member_promote(request)
             )?;
-            printer.member_changed(args.id()?, "promoted in", &answer.header, &answer.members)
+            printer.member_changed(
+                args.id()?,
+                "promoted in",
+                &response.header,
+                &response.members,
+            )
         }
         MemberCommand::SetPriority(args) => {
             let request = args.request()?;
-            let answer = send_request!(endpoints, Kind::Write, PrioritiesClient.set(request))?;
-            printer.member_changed(request.id, "updated in", &answer.header, &answer.members)
+            let response = send_request!(endpoints, Kind::Write, PrioritiesClient.set(request))?;
+            printer.member_changed(
+                request.id,
+                "updated in",
+                &response.header,
+                &response.members,
+            )
         }
         MemberCommand::Update(args) => {
             let request = args.request()?;
             let id = request.id;
-            let answer =
+            let response =
                 send_request!(endpoints, Kind::Write, ClusterClient.member_update(request))?;
-            printer.member_changed(id, "updated in", &answer.header, &answer.members)
+            printer.member_changed(id, "updated in", &response.header, &response.members)
         }
     }
 }
@@ -66,7 +81,7 @@ async fn add(
     args: &AddArgs,
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
-    let answer = if args.witness {
+    let response = if args.witness {
         send_request!(
             endpoints,
             Kind::Write,
@@ -79,13 +94,13 @@ async fn add(
             ClusterClient.member_add(args.request())
         )?
     };
-    printer.member_added(&args.name, &answer)
+    printer.member_added(&args.name, &response)
 }
 
 pub async fn list(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), ClientError> {
     let request = MemberListRequest { linearizable: true };
-    let answer = send_request!(endpoints, Kind::Read, ClusterClient.member_list(request))?;
-    printer.members(&answer)
+    let response = send_request!(endpoints, Kind::Read, ClusterClient.member_list(request))?;
+    printer.members(&response)
 }
 
 pub async fn move_leader(
@@ -95,37 +110,41 @@ pub async fn move_leader(
 ) -> Result<(), ClientError> {
     let (endpoint, leader) = leader(endpoints).await?;
     let to = request.target_id;
-    let at_leader = endpoints.only(&endpoint);
+    let leader_endpoint = endpoints.only(&endpoint);
     let moved = send_request!(
-        at_leader,
+        leader_endpoint,
         Kind::Write,
         MaintenanceClient.move_leader(request)
     );
-    moved.map_err(|error| error.about(format!("{to:x}")))?;
+    moved.map_err(|error| error.with_arguments(format!("{to:x}")))?;
     printer.leader_moved(leader, to)
 }
 
 /// Returns the endpoint and ID of the leader. Only the leader can transfer leadership.
 async fn leader(endpoints: &Endpoints) -> Result<(String, u64), ClientError> {
-    let call = |channel| async move {
+    let send_request = |channel| async move {
         let mut client = MaintenanceClient::new(channel);
-        let answer = client.status(StatusRequest {}).await;
-        answer.map(Response::into_inner)
+        let response = client.status(StatusRequest {}).await;
+        response.map(Response::into_inner)
     };
-    let own_id =
-        |answer: &StatusResponse| answer.header.as_ref().map_or(0, |header| header.member_id);
+    let member_id = |response: &StatusResponse| {
+        response
+            .header
+            .as_ref()
+            .map_or(0, |header| header.member_id)
+    };
     let mut failures = Vec::new();
-    for (endpoint, answer) in endpoints.each(call).await {
-        match answer {
-            Ok(answer) if answer.leader != 0 && own_id(&answer) == answer.leader => {
-                return Ok((endpoint, answer.leader));
+    for (endpoint, response) in endpoints.each(send_request).await {
+        match response {
+            Ok(response) if response.leader != 0 && member_id(&response) == response.leader => {
+                return Ok((endpoint, response.leader));
             }
             Ok(_) => failures.push(format!("{endpoint} is not the leader")),
             Err(reason) => failures.push(format!("{endpoint}: {reason}")),
         }
     }
     let failures = failures.join(", ");
-    Err(ClientError::NoLeaderGiven(failures))
+    Err(ClientError::NoLeaderEndpoint(failures))
 }
 
 pub async fn timing(
@@ -133,7 +152,7 @@ pub async fn timing(
     command: TimingCommand,
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
-    let answer = match command {
+    let response = match command {
         TimingCommand::Get => {
             send_request!(endpoints, Kind::Read, TimingClient.get(GetTimingRequest {}))?
         }
@@ -141,5 +160,5 @@ pub async fn timing(
             send_request!(endpoints, Kind::Write, TimingClient.set(args.request()))?
         }
     };
-    printer.timing(&answer)
+    printer.timing(&response)
 }

@@ -54,10 +54,10 @@ pub enum ClientError {
     Unreachable(String),
     /// Some endpoints responded, but none of them can currently serve the request.
     #[error("no endpoint can serve the request: {0}")]
-    Unable(String),
+    Unavailable(String),
     /// The request must be sent to the leader, which is not among the endpoints.
     #[error("no leader endpoint given at --endpoints: {0}; run `status` to find the leader")]
-    NoLeaderGiven(String),
+    NoLeaderEndpoint(String),
     /// The server rejected the request.
     #[error("{}{}", .0.message(), tls_hint(.0))]
     Rejected(#[from] tonic::Status),
@@ -84,7 +84,7 @@ impl ClientError {
     }
 
     /// Attaches the arguments to an error returned by the server.
-    fn about(self, arguments: String) -> Self {
+    fn with_arguments(self, arguments: String) -> Self {
         match self {
             Self::Rejected(status) => Self::RejectedArguments { arguments, status },
             other => other,
@@ -94,8 +94,8 @@ impl ClientError {
     /// Returns `true` if the error is transient, so that a retry may succeed.
     fn is_transient(&self) -> bool {
         match self {
-            Self::Unreachable(_) | Self::Unable(_) => true,
-            Self::Rejected(status) => endpoints::is_lost(status),
+            Self::Unreachable(_) | Self::Unavailable(_) => true,
+            Self::Rejected(status) => endpoints::is_unavailable(status),
             _ => false,
         }
     }
@@ -146,8 +146,8 @@ pub fn run(connection: &Connection, command: ClientCommand) -> Result<(), Client
                 calls::put(&endpoints, request, &mut printer).await
             }
             ClientCommand::Get(args) => {
-                let answer = calls::get(&endpoints, args.request()?).await?;
-                print_range(connection, &args, &answer)
+                let response = calls::get(&endpoints, args.request()?).await?;
+                print_range(connection, &args, &response)
             }
             ClientCommand::Del(args) => calls::del(&endpoints, args.request()?, &mut printer).await,
             ClientCommand::Watch(args) => watch_calls::watch(&endpoints, args, &mut printer).await,
@@ -186,11 +186,11 @@ pub fn run(connection: &Connection, command: ClientCommand) -> Result<(), Client
 pub fn print_range(
     connection: &Connection,
     args: &GetArgs,
-    answer: &RangeResponse,
+    response: &RangeResponse,
 ) -> Result<(), ClientError> {
     let mut printer = Printer::new(connection.write_out, connection.hex);
     (printer.value_only, printer.count_only) = (args.print_value_only, args.count_only);
-    printer.get(answer)
+    printer.get(response)
 }
 
 fn runtime() -> io::Result<Runtime> {

@@ -8,8 +8,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tonic::Status;
 use tonic::codegen::tokio_stream;
 
-use super::credentials::Connected;
-use super::endpoints::PAUSE;
+use super::credentials::AuthenticatedChannel;
+use super::endpoints::BACKOFF;
 use super::{ClientError, Endpoints, Kind};
 
 /// Renews a lease every third of its TTL.
@@ -17,11 +17,11 @@ pub struct Renewal {
     endpoints: Endpoints,
     id: i64,
     /// The connection used for the last successful renewal.
-    server: Option<Connected>,
+    channel: Option<AuthenticatedChannel>,
     /// The time of the next renewal.
-    due: Instant,
+    renew_at: Instant,
     /// The estimated time at which the lease expires unless it is renewed.
-    ends: Instant,
+    expires_at: Instant,
 }
 
 impl Renewal {
@@ -31,16 +31,16 @@ impl Renewal {
         Self {
             endpoints: endpoints.clone(),
             id,
-            server: None,
-            due: now,
-            ends: now,
+            channel: None,
+            renew_at: now,
+            expires_at: now,
         }
     }
 
-    fn plan(&mut self, requested_at: Instant, ttl: i64) {
+    fn schedule(&mut self, requested_at: Instant, ttl: i64) {
         let ttl = Duration::from_secs(u64::try_from(ttl).unwrap_or(0));
-        self.due = requested_at + ttl / 3;
-        self.ends = requested_at + ttl;
+        self.renew_at = requested_at + ttl / 3;
+        self.expires_at = requested_at + ttl;
         // Leave enough time to try another endpoint if one is unresponsive.
         self.endpoints = self.endpoints.with_timeout_cap(ttl / 6);
     }
@@ -51,16 +51,18 @@ impl Renewal {
     /// # Errors
     /// Returns an error if no endpoint renews the lease before it expires.
     pub async fn next(&mut self) -> Result<LeaseKeepAliveResponse, ClientError> {
-        sleep_until(self.due).await;
+        sleep_until(self.renew_at).await;
         loop {
             let requested_at = Instant::now();
             match self.renew().await {
-                Ok(answer) => {
-                    self.plan(requested_at, answer.ttl);
-                    return Ok(answer);
+                Ok(response) => {
+                    self.schedule(requested_at, response.ttl);
+                    return Ok(response);
                 }
-                Err(error) if error.is_transient() && Instant::now() + PAUSE < self.ends => {
-                    sleep(PAUSE).await;
+                Err(error)
+                    if error.is_transient() && Instant::now() + BACKOFF < self.expires_at =>
+                {
+                    sleep(BACKOFF).await;
                 }
                 Err(error) => return Err(error),
             }
@@ -69,24 +71,25 @@ impl Renewal {
 
     async fn renew(&mut self) -> Result<LeaseKeepAliveResponse, ClientError> {
         let id = self.id;
-        if let Some(server) = &self.server {
-            let renewed = renew(server.clone(), id);
-            if let Ok(answer) = self.endpoints.timed(Kind::Read, renewed).await {
-                return Ok(answer);
+        if let Some(channel) = &self.channel {
+            let renewed = renew(channel.clone(), id);
+            if let Ok(response) = self.endpoints.timed(Kind::Read, renewed).await {
+                return Ok(response);
             }
             // Ignore the error and fall back to trying all endpoints.
         }
-        let call =
-            |server: Connected| async move { Ok((renew(server.clone(), id).await?, server)) };
-        let (answer, server) = self.endpoints.first(Kind::Read, call).await?;
-        self.server = Some(server);
-        Ok(answer)
+        let send_request = |channel: AuthenticatedChannel| async move {
+            Ok((renew(channel.clone(), id).await?, channel))
+        };
+        let (response, channel) = self.endpoints.first(Kind::Read, send_request).await?;
+        self.channel = Some(channel);
+        Ok(response)
     }
 }
 
-async fn renew(server: Connected, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
+async fn renew(channel: AuthenticatedChannel, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
     let request = tokio_stream::once(LeaseKeepAliveRequest { id });
-    let answers = LeaseClient::new(server).lease_keep_alive(request).await?;
-    let answer = answers.into_inner().message().await?;
-    answer.ok_or_else(|| Status::unavailable("the server closed the stream without a response"))
+    let responses = LeaseClient::new(channel).lease_keep_alive(request).await?;
+    let response = responses.into_inner().message().await?;
+    response.ok_or_else(|| Status::unavailable("the server closed the stream without a response"))
 }

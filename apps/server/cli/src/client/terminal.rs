@@ -8,7 +8,7 @@ use super::ClientError;
 
 /// Prompts for a password.
 pub fn password() -> Result<String, ClientError> {
-    let _hidden = EchoGuard::begin();
+    let _echo_guard = EchoGuard::begin();
     eprint!("Password: ");
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
@@ -21,12 +21,12 @@ struct EchoGuard(Termios);
 impl EchoGuard {
     /// Disables echo, or returns `None` if standard input is not a terminal.
     fn begin() -> Option<Self> {
-        let before = tcgetattr(io::stdin()).ok()?;
-        let mut changed = before.clone();
+        let original = tcgetattr(io::stdin()).ok()?;
+        let mut changed = original.clone();
         changed.local_modes -= LocalModes::ECHO;
         changed.local_modes |= LocalModes::ECHONL;
         tcsetattr(io::stdin(), OptionalActions::Now, &changed).ok()?;
-        Some(Self(before))
+        Some(Self(original))
     }
 }
 

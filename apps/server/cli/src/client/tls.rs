@@ -158,19 +158,19 @@ pub(super) async fn connect(
 async fn await_acceptance(stream: &mut TlsStream<TcpStream>) -> io::Result<()> {
     // On timeout, assume that the certificate was accepted.
     let _ = timeout(REJECTION_TIMEOUT, stream.get_ref().0.readable()).await;
-    let looked = poll_fn(|context| {
+    let peeked = poll_fn(|context| {
         let read = Pin::new(&mut *stream).poll_read(context, &mut ReadBuf::new(&mut []));
         Poll::Ready(read)
     });
-    match looked.await {
-        Poll::Ready(refused @ Err(_)) => refused,
+    match peeked.await {
+        Poll::Ready(error @ Err(_)) => error,
         _ => Ok(()),
     }
 }
 
 /// Returns a hint for a known TLS error message, or an empty string.
-pub(super) fn advice(failure: &str) -> &'static str {
-    let known = [
+pub(super) fn hint(failure: &str) -> &'static str {
+    let hints = [
         (
             "UnknownIssuer",
             "; use --cacert to specify the CA that signed the server's certificate",
@@ -196,8 +196,8 @@ pub(super) fn advice(failure: &str) -> &'static str {
             "; the server does not use TLS: connect with http://",
         ),
     ];
-    let advice = known.iter().find(|(text, _)| failure.contains(text));
-    advice.map_or("", |(_, advice)| advice)
+    let hint = hints.iter().find(|(text, _)| failure.contains(text));
+    hint.map_or("", |(_, hint)| hint)
 }
 
 /// A verifier that accepts any server certificate.

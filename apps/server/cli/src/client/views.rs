@@ -20,7 +20,7 @@ const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Returns an error if no endpoint is reachable, or the member rejects the request.
 pub async fn watch_views(connection: &Connection) -> Result<Streaming<View>, ClientError> {
     let endpoints = Endpoints::new(connection)?.with_timeout_cap(TIMEOUT);
-    let server = endpoints.connect_to_any().await?;
-    let mut views = ViewsClient::new(server).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let channel = endpoints.connect_to_any().await?;
+    let mut views = ViewsClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     Ok(views.watch(WatchViewsRequest {}).await?.into_inner())
 }

@@ -18,8 +18,8 @@ use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::args::range;
-use super::credentials::Connected;
-use super::endpoints::{PAUSE, is_lost};
+use super::credentials::AuthenticatedChannel;
+use super::endpoints::{BACKOFF, is_unavailable};
 use super::{ClientError, Endpoints, Kind, Printer};
 
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
@@ -135,7 +135,7 @@ struct Session<'a> {
 
 struct Stream {
     requests: Sender<WatchRequest>,
-    answers: Streaming<WatchResponse>,
+    responses: Streaming<WatchResponse>,
 }
 
 impl Session<'_> {
@@ -158,14 +158,14 @@ impl Session<'_> {
         let requests: Vec<WatchRequest> = created.map(request).collect();
         let mut has_warned = false;
         loop {
-            let call = |channel| open(channel, requests.clone());
-            match self.endpoints.first(Kind::Read, call).await {
-                Err(error @ (ClientError::Unreachable(_) | ClientError::Unable(_))) => {
+            let open_stream = |channel| open(channel, requests.clone());
+            match self.endpoints.first(Kind::Read, open_stream).await {
+                Err(error @ (ClientError::Unreachable(_) | ClientError::Unavailable(_))) => {
                     if !has_warned {
                         eprintln!("little-raft: {error}; retrying");
                     }
                     has_warned = true;
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(BACKOFF).await;
                 }
                 opened => return opened,
             }
@@ -176,10 +176,10 @@ impl Session<'_> {
     async fn follow(&mut self, stream: &mut Stream) -> Result<(), ClientError> {
         while !self.watches.is_empty() {
             tokio::select! {
-                answer = stream.answers.message() => match answer {
-                    Ok(Some(answer)) => self.handle(answer).await?,
+                response = stream.responses.message() => match response {
+                    Ok(Some(response)) => self.handle(response).await?,
                     Ok(None) => return Ok(()),
-                    Err(status) if is_lost(&status) => return Ok(()),
+                    Err(status) if is_unavailable(&status) => return Ok(()),
                     Err(status) => return Err(status.into()),
                 },
                 line = next_line(&mut self.lines) => {
@@ -221,20 +221,20 @@ impl Session<'_> {
         }
     }
 
-    async fn handle(&mut self, answer: WatchResponse) -> Result<(), ClientError> {
-        let revision = answer.header.as_ref().map_or(0, |header| header.revision);
-        if answer.canceled {
-            return self.end(&answer);
+    async fn handle(&mut self, response: WatchResponse) -> Result<(), ClientError> {
+        let revision = response.header.as_ref().map_or(0, |header| header.revision);
+        if response.canceled {
+            return self.end(&response);
         }
-        let is_progress = answer.events.is_empty() && !answer.created;
-        let is_for_all = answer.watch_id < 0;
+        let is_progress = response.events.is_empty() && !response.created;
+        let is_for_all = response.watch_id < 0;
         for (id, watch) in &mut self.watches {
-            if *id != answer.watch_id && !is_for_all {
+            if *id != response.watch_id && !is_for_all {
                 continue;
             }
             let next = &mut watch.request.start_revision;
-            let newest = answer.events.last().and_then(|event| event.kv.as_ref());
-            match newest {
+            let last = response.events.last().and_then(|event| event.kv.as_ref());
+            match last {
                 Some(kv) => *next = kv.mod_revision + 1,
                 None if *next == 0 || is_progress => *next = revision.max(*next - 1) + 1,
                 None => {}
@@ -242,10 +242,10 @@ impl Session<'_> {
             if is_progress {
                 self.printer.watch_progress(revision)?;
             }
-            if !answer.created {
-                self.printer.watch(&answer)?;
+            if !response.created {
+                self.printer.watch(&response)?;
             }
-            for event in answer.events.iter().filter(|_| !watch.command.is_empty()) {
+            for event in response.events.iter().filter(|_| !watch.command.is_empty()) {
                 run(&watch.command, revision, event).await?;
             }
         }
@@ -253,14 +253,14 @@ impl Session<'_> {
     }
 
     /// Ends a watch that the server has canceled.
-    fn end(&mut self, answer: &WatchResponse) -> Result<(), ClientError> {
-        let reason = match answer.compact_revision {
-            0 => &answer.cancel_reason,
+    fn end(&mut self, response: &WatchResponse) -> Result<(), ClientError> {
+        let reason = match response.compact_revision {
+            0 => &response.cancel_reason,
             _ => COMPACTED,
         };
         eprintln!("watch was canceled ({reason})");
-        self.printer.watch(answer)?;
-        self.watches.remove(&answer.watch_id);
+        self.printer.watch(response)?;
+        self.watches.remove(&response.watch_id);
         match self.lines {
             Some(_) => Ok(()),
             None => Err(ClientError::Rejected(Status::cancelled(
@@ -270,16 +270,19 @@ impl Session<'_> {
     }
 }
 
-async fn open(channel: Connected, first: Vec<WatchRequest>) -> Result<Stream, Status> {
+async fn open(channel: AuthenticatedChannel, first: Vec<WatchRequest>) -> Result<Stream, Status> {
     let (requests, receiver) = channel_for(first);
-    let mut call = Request::new(receiver);
+    let mut open_stream = Request::new(receiver);
     // A member without a leader would send no events. The `hasleader` metadata makes such a member
     // reject the request instead, so that the client can fail over.
-    let yes = "true".parse().expect("literal should be valid metadata");
-    call.metadata_mut().insert("hasleader", yes);
+    let value = "true".parse().expect("literal should be valid metadata");
+    open_stream.metadata_mut().insert("hasleader", value);
     let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
-    let answers = client.watch(call).await.map(Response::into_inner)?;
-    Ok(Stream { requests, answers })
+    let responses = client.watch(open_stream).await.map(Response::into_inner)?;
+    Ok(Stream {
+        requests,
+        responses,
+    })
 }
 
 fn channel_for(first: Vec<WatchRequest>) -> (Sender<WatchRequest>, ReceiverStream<WatchRequest>) {
@@ -304,8 +307,8 @@ async fn next_line(
     let Some(lines) = lines else {
         return std::future::pending().await;
     };
-    let ended = || io::Error::new(io::ErrorKind::UnexpectedEof, "standard input was closed");
-    let line = lines.recv().await.unwrap_or_else(|| Err(ended()));
+    let closed = || io::Error::new(io::ErrorKind::UnexpectedEof, "standard input was closed");
+    let line = lines.recv().await.unwrap_or_else(|| Err(closed()));
     Ok(line?)
 }
 
@@ -324,13 +327,13 @@ async fn run(command: &[OsString], revision: i64, event: &Event) -> Result<(), C
         .env("ETCD_WATCH_VALUE", quoted(&kv.value));
     // Run the command on a blocking thread, so that the runtime can keep the connection alive while
     // the command runs.
-    let ended = tokio::task::spawn_blocking(move || child.status()).await;
-    let failed = match ended.map_err(io::Error::other).flatten() {
+    let status = tokio::task::spawn_blocking(move || child.status()).await;
+    let failure = match status.map_err(io::Error::other).flatten() {
         Ok(status) if status.success() => return Ok(()),
         Ok(status) => status.to_string(),
         Err(error) => error.to_string(),
     };
-    let text = format!("the command {command:?} failed: {failed}");
+    let text = format!("the command {command:?} failed: {failure}");
     Err(ClientError::Io(io::Error::other(text)))
 }
 

@@ -37,9 +37,9 @@ pub fn run(u: &mut Unstructured<'_>) -> Result<()> {
         "serve".to_owned(),
         "--initial-advertise-peer-urls=http://h1:2380".into(),
     ];
-    for which in chosen {
-        let (flag, value) = FLAGS[which];
-        line.push(format!("{flag}={}", damaged(u, value)?));
+    for index in chosen {
+        let (flag, value) = FLAGS[index];
+        line.push(format!("{flag}={}", corrupt_text(u, value)?));
     }
     let bound = MAX_AMPLIFICATION * line.concat().len() + SLACK_BYTES;
     within(bound, || {
@@ -50,7 +50,7 @@ pub fn run(u: &mut Unstructured<'_>) -> Result<()> {
     Ok(())
 }
 
-fn damaged(u: &mut Unstructured<'_>, text: &str) -> Result<String> {
+fn corrupt_text(u: &mut Unstructured<'_>, text: &str) -> Result<String> {
     let mut bytes = text.as_bytes().to_vec();
     mutate(u, &mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())

@@ -59,8 +59,8 @@ pub fn run_snapshots(u: &mut Unstructured<'_>) -> Result<()> {
     within(bound, || {
         let mut other = Store::in_memory().expect("in-memory store should open");
         if other.restore(&mut &snapshot[..]).is_ok() {
-            let upto = LogId::new(100, 1);
-            let committed = other.commit(upto, &LibraryState::default());
+            let up_to = LogId::new(100, 1);
+            let committed = other.commit(up_to, &LibraryState::default());
             committed.expect("commit should succeed");
         }
         use_store(&other);
@@ -108,7 +108,7 @@ pub fn run_file(u: &mut Unstructured<'_>) -> Result<()> {
     fill(u, &mut store)?;
     store.flush().expect("write should succeed");
     drop(store);
-    damage(u, &file)?;
+    corrupt(u, &file)?;
     within(SLACK_BYTES, || {
         if let Ok(store) = Store::open(&file.0) {
             use_store(&store);
@@ -118,22 +118,22 @@ pub fn run_file(u: &mut Unstructured<'_>) -> Result<()> {
 }
 
 /// Corrupts one or two stored values, either records or metadata.
-fn damage(u: &mut Unstructured<'_>, file: &File) -> Result<()> {
+fn corrupt(u: &mut Unstructured<'_>, file: &File) -> Result<()> {
     let database = Database::open(&file.0).expect("database should be readable");
     let mut values = Values::read(&database);
     for _ in 0..u.int_in_range(1..=2)? {
         let fix = u.ratio(3, 4)?;
         let meta = values.records.is_empty() || u.ratio(1, 3)?;
         if meta {
-            let which = u.choose_index(values.meta.len())?;
-            let value = &mut values.meta[which].1;
+            let index = u.choose_index(values.meta.len())?;
+            let value = &mut values.meta[index].1;
             mutate(u, value)?;
             if let Some(end) = value.len().checked_sub(4).filter(|_| fix) {
                 put_checksum(value, end, 0..end);
             }
         } else {
-            let which = u.choose_index(values.records.len())?;
-            let ((main, sub), value) = &mut values.records[which];
+            let index = u.choose_index(values.records.len())?;
+            let ((main, sub), value) = &mut values.records[index];
             mutate(u, value)?;
             if fix && value.len() >= 4 {
                 let sum = crc32c::crc32c(&main.to_le_bytes());
@@ -168,8 +168,8 @@ impl Values {
         let meta = meta
             .iter()
             .expect("database should be readable")
-            .map(|named| {
-                let (name, value) = named.expect("database should be readable");
+            .map(|entry| {
+                let (name, value) = entry.expect("database should be readable");
                 (name.value().to_owned(), value.value().to_vec())
             });
         Self {
@@ -205,12 +205,12 @@ impl File {
     fn new() -> Self {
         let name = format!("little-raft-fuzz-{}.redb", std::process::id());
         let memory = Path::new("/dev/shm");
-        let folder = if memory.is_dir() {
+        let dir = if memory.is_dir() {
             memory.into()
         } else {
             std::env::temp_dir()
         };
-        let path = folder.join(name);
+        let path = dir.join(name);
         drop(std::fs::remove_file(&path));
         Self(path)
     }

@@ -76,7 +76,7 @@ impl Client {
         let request = MemberRemoveRequest { id };
         match timed(TIMEOUT, cluster.member_remove(request)).await {
             Err(status) if status.message() == "etcdserver: member not found" => Ok(()),
-            answer => answer.map(drop),
+            response => response.map(drop),
         }
     }
 
@@ -111,9 +111,9 @@ impl Client {
     }
 }
 
-fn was_added(answer: Result<MemberAddResponse, Status>) -> Result<(), Status> {
-    match answer {
+fn was_added(response: Result<MemberAddResponse, Status>) -> Result<(), Status> {
+    match response {
         Err(status) if status.message() == "etcdserver: Peer URLs already exists" => Ok(()),
-        answer => answer.map(drop),
+        response => response.map(drop),
     }
 }

@@ -47,7 +47,7 @@ pub enum Outcome {
 
 impl Outcome {
     /// Returns the outcome of a write that failed with `status`.
-    pub fn of_failed(status: &Status) -> Self {
+    pub fn from_error(status: &Status) -> Self {
         if is_definite(status) {
             Self::Rejected
         } else if never_connected(status) {
@@ -90,7 +90,7 @@ impl Client {
             Ok(response) => Outcome::Acknowledged {
                 revision: response.header.map_or(0, |header| header.revision),
             },
-            Err(status) => Outcome::of_failed(&status),
+            Err(status) => Outcome::from_error(&status),
         }
     }
 
@@ -104,8 +104,8 @@ impl Client {
             ..RangeRequest::default()
         };
         let mut kv = KvClient::new(self.channel.clone());
-        let answer = timed(timeout, kv.range(request)).await?;
-        Ok(answer.kvs.into_iter().next())
+        let response = timed(timeout, kv.range(request)).await?;
+        Ok(response.kvs.into_iter().next())
     }
 
     /// Performs a linearizable read of all keys with `prefix` at `revision`, or at the latest
@@ -190,7 +190,7 @@ pub async fn timed<T>(
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, Status> {
     match tokio::time::timeout(timeout, call).await {
-        Ok(answer) => answer.map(tonic::Response::into_inner),
+        Ok(response) => response.map(tonic::Response::into_inner),
         Err(_) => Err(Status::deadline_exceeded("request timed out")),
     }
 }

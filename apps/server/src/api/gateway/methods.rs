@@ -107,9 +107,9 @@ pub fn find(path: &str) -> Option<Result<MethodDescriptor, Status>> {
         let found = methods.iter().find(|(candidate, _)| *candidate == path);
         found.map(|(_, method)| (service, method))
     })?;
-    let described = SCHEMA.get_service_by_name(service);
+    let descriptor = SCHEMA.get_service_by_name(service);
     let found =
-        described.and_then(|descriptor| descriptor.methods().find(|rpc| rpc.name() == *method));
+        descriptor.and_then(|descriptor| descriptor.methods().find(|rpc| rpc.name() == *method));
     let missing = || Status::unimplemented(format!("{service}.{method} is not implemented"));
     Some(found.ok_or_else(missing))
 }

@@ -40,22 +40,22 @@ pub fn routes(services: Handler, api: Option<Arc<Api>>) -> Router {
     let mut router = Router::new();
     // Clients written for etcd 3.2 and 3.3 use the older prefixes.
     for version in ["v3", "v3beta", "v3alpha"] {
-        router = router.route(&format!("/{version}/{{*name}}"), post(answer));
+        router = router.route(&format!("/{version}/{{*name}}"), post(handle));
     }
     router.with_state(Gateway { services, api })
 }
 
-async fn answer(
+async fn handle(
     State(gateway): State<Gateway>,
     Path(name): Path<String>,
     request: Request,
 ) -> Response {
-    let answer = match methods::find(&name) {
+    let result = match methods::find(&name) {
         Some(Ok(method)) => gateway.call(&method, request).await,
         Some(Err(status)) => Err(status),
         None => Err(Status::not_found("Not Found")),
     };
-    answer.unwrap_or_else(|status| rejection(&status))
+    result.unwrap_or_else(|status| rejection(&status))
 }
 
 impl Gateway {
@@ -93,18 +93,18 @@ impl Gateway {
         let codec = Codec(method.output());
         let mut client = Grpc::new(self.services).max_decoding_message_size(usize::MAX);
         if method.is_server_streaming() {
-            let mut answers = client.streaming(requests, path, codec).await?.into_inner();
+            let mut responses = client.streaming(requests, path, codec).await?.into_inner();
             // As in etcd, an error determines the HTTP status if no message precedes it.
-            let first = answers.next().await;
-            let error = first.as_ref().and_then(|answer| answer.as_ref().err());
+            let first = responses.next().await;
+            let error = first.as_ref().and_then(|response| response.as_ref().err());
             let code = error.map_or(StatusCode::OK, |status| http_status(status.code()));
-            let answers = stream::iter(first).chain(answers);
-            let lines = answers.map(|answer| Ok::<_, Infallible>(line(answer)));
-            return Ok(page(code, Body::from_stream(lines)));
+            let responses = stream::iter(first).chain(responses);
+            let lines = responses.map(|response| Ok::<_, Infallible>(line(response)));
+            return Ok(json_response(code, Body::from_stream(lines)));
         }
-        let answer = client.client_streaming(requests, path, codec).await?;
-        let (_, message, extensions) = answer.into_parts();
-        let mut response = page(StatusCode::OK, to_json(&message));
+        let response = client.client_streaming(requests, path, codec).await?;
+        let (_, message, extensions) = response.into_parts();
+        let mut response = json_response(StatusCode::OK, to_json(&message));
         // The extensions include the memory permit, which must be held until the response has been
         // read.
         *response.extensions_mut() = extensions;
@@ -134,19 +134,19 @@ fn metadata(headers: &HeaderMap) -> MetadataMap {
 /// Returns the connection information passed to the services. As in etcd, client certificates do
 /// not authenticate users through the gateway.
 fn connection(extensions: &Extensions) -> Extensions {
-    let mut known = Extensions::new();
+    let mut forwarded = Extensions::new();
     if let Some(connection) = extensions.get::<Connection>() {
-        known.insert(Connection {
+        forwarded.insert(Connection {
             common_name: None,
             ..connection.clone()
         });
     }
-    known
+    forwarded
 }
 
 /// Formats one line of a streaming response.
-fn line(answer: Result<DynamicMessage, Status>) -> Bytes {
-    let (name, value) = match answer {
+fn line(result: Result<DynamicMessage, Status>) -> Bytes {
+    let (name, value) = match result {
         Ok(message) => ("result", to_json(&message)),
         Err(status) => ("error", stream_error(&status).to_string().into()),
     };
@@ -169,10 +169,10 @@ fn stream_error(status: &Status) -> Value {
 fn rejection(status: &Status) -> Response {
     let text = status.message();
     let body = json!({"error": text, "message": text, "code": status.code() as i32});
-    page(http_status(status.code()), body.to_string())
+    json_response(http_status(status.code()), body.to_string())
 }
 
-fn page(code: StatusCode, body: impl Into<Body>) -> Response {
+fn json_response(code: StatusCode, body: impl Into<Body>) -> Response {
     let headers = [(header::CONTENT_TYPE, "application/json")];
     (code, headers, body.into()).into_response()
 }

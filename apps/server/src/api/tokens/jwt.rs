@@ -53,7 +53,7 @@ pub struct Jwt {
     args: JwtArgs,
     /// `None` if this server only verifies tokens.
     signing: Option<EncodingKey>,
-    checking: DecodingKey,
+    verifying: DecodingKey,
 }
 
 impl Jwt {
@@ -64,9 +64,9 @@ impl Jwt {
     /// Returns an error if a key is invalid or the keys do not match.
     pub fn new(args: JwtArgs) -> Result<Self, JwtError> {
         let method = args.sign_method;
-        let (sign, check) = readers(method);
+        let (sign, verify) = readers(method);
         let sign = |file: &[u8]| {
-            if is_by_secret(method) {
+            if is_hmac(method) {
                 sign(file)
             } else {
                 sign(to_pkcs8(file, method)?.as_bytes())
@@ -75,22 +75,22 @@ impl Jwt {
         let private = args.private.as_deref();
         let public = args.public.as_deref();
         let signing = private.map(|path| key(path, method, sign)).transpose()?;
-        let checking = match (private, public) {
-            (Some(secret), _) if is_by_secret(method) => key(secret, method, check),
-            (_, Some(public)) if !is_by_secret(method) => key(public, method, check),
-            (Some(private), _) => key(private, method, |pem| check(&public_part(pem, method)?)),
+        let verifying = match (private, public) {
+            (Some(secret), _) if is_hmac(method) => key(secret, method, verify),
+            (_, Some(public)) if !is_hmac(method) => key(public, method, verify),
+            (Some(private), _) => key(private, method, |pem| verify(&public_part(pem, method)?)),
             _ => Err(JwtError::NoKey),
         }?;
         let jwt = Self {
             args,
             signing,
-            checking,
+            verifying,
         };
-        jwt.try_keys()?;
+        jwt.check_key_pair()?;
         Ok(jwt)
     }
 
-    fn try_keys(&self) -> Result<(), JwtError> {
+    fn check_key_pair(&self) -> Result<(), JwtError> {
         let (Some(key), Some(path)) = (&self.signing, &self.args.private) else {
             return Ok(());
         };
@@ -110,11 +110,11 @@ impl Jwt {
         Header::new(self.args.sign_method)
     }
 
-    pub(super) fn make(&self, claims: Claims) -> Result<String, Status> {
+    pub(super) fn issue(&self, claims: Claims) -> Result<String, Status> {
         // Same message as etcd.
-        let only_checks = "auth: token signing attempted with verify-only key";
+        let verify_only = "auth: token signing attempted with verify-only key";
         let key = self.signing.as_ref();
-        let key = key.ok_or_else(|| Status::unknown(only_checks))?;
+        let key = key.ok_or_else(|| Status::unknown(verify_only))?;
         let exp = Some(now() + self.args.ttl.as_secs());
         let token = encode(&self.header(), &Claims { exp, ..claims }, key);
         token.map_err(|error| Status::internal(error.to_string()))
@@ -127,7 +127,7 @@ impl Jwt {
         validation.validate_aud = false;
         validation.validate_nbf = true;
         validation.leeway = 0;
-        let decoded = decode(token, &self.checking, &validation).ok()?;
+        let decoded = decode(token, &self.verifying, &validation).ok()?;
         Some(decoded.claims)
     }
 }
@@ -138,7 +138,7 @@ type Reader<T> = fn(&[u8]) -> Parsed<T>;
 fn readers(method: Algorithm) -> (Reader<EncodingKey>, Reader<DecodingKey>) {
     use Algorithm::{ES256, ES384, EdDSA};
     match method {
-        _ if is_by_secret(method) => (
+        _ if is_hmac(method) => (
             |secret| Ok(EncodingKey::from_secret(secret)),
             |secret| Ok(DecodingKey::from_secret(secret)),
         ),
@@ -150,7 +150,7 @@ fn readers(method: Algorithm) -> (Reader<EncodingKey>, Reader<DecodingKey>) {
 
 /// Returns whether the algorithm is symmetric, in which case anyone who can verify tokens can also
 /// issue them.
-fn is_by_secret(method: Algorithm) -> bool {
+fn is_hmac(method: Algorithm) -> bool {
     use Algorithm::{HS256, HS384, HS512};
     [HS256, HS384, HS512].contains(&method)
 }
@@ -228,36 +228,42 @@ mod tests {
 
     #[test]
     fn public_key_verifies_tokens_signed_with_private_key() {
-        let [one, other] =
+        let [pair, other] =
             [(); 2].map(|()| KeyPair::generate().expect("key generation should succeed"));
-        let private = file(&one.serialize_pem());
-        let public = file(&one.public_key_pem());
-        let others = file(&other.public_key_pem());
+        let private = file(&pair.serialize_pem());
+        let public = file(&pair.public_key_pem());
+        let other_public = file(&other.public_key_pem());
         let tokens = |private, public| {
             let jwt = Jwt::new(args(Algorithm::ES256, private, public));
             jwt.map(|jwt| Tokens::Jwt(jwt.into()))
         };
-        let signs = tokens(Some(&private), None).expect("key should be valid");
-        let checks = tokens(None, Some(&public)).expect("key should be valid");
-        let foreign = tokens(None, Some(&others)).expect("key should be valid");
-        let token = signs.make(&auth(), "ann").expect("signing should succeed");
-        for knows in [&signs, &checks] {
-            let caller = knows
+        let signer = tokens(Some(&private), None).expect("key should be valid");
+        let verifier = tokens(None, Some(&public)).expect("key should be valid");
+        let foreign = tokens(None, Some(&other_public)).expect("key should be valid");
+        let token = signer
+            .issue(&auth(), "ann")
+            .expect("signing should succeed");
+        for tokens in [&signer, &verifier] {
+            let caller = tokens
                 .caller(&auth(), &token)
                 .expect("token should be valid");
             assert_eq!((&caller.user[..], caller.auth_revision), ("ann", 7));
         }
         assert!(foreign.caller(&auth(), &token).is_none());
-        let rejected = checks
-            .make(&auth(), "ann")
+        let rejected = verifier
+            .issue(&auth(), "ann")
             .expect_err("signing should fail without a private key");
         assert!(rejected.message().contains("verify-only"), "{rejected}");
         // The user's password has changed since the token was issued.
         let mut later = auth();
         later.users[0].since = 8;
-        assert!(signs.caller(&later, &token).is_none());
+        assert!(signer.caller(&later, &token).is_none());
         for (private, public, text) in [
-            (Some(&private), Some(&others), "does not match priv-key"),
+            (
+                Some(&private),
+                Some(&other_public),
+                "does not match priv-key",
+            ),
             (Some(&public), None, "contains no valid ES256 key"),
             (None, None, "set priv-key=FILE"),
         ] {
@@ -275,7 +281,7 @@ mod tests {
         let jwt = Jwt::new(args(Algorithm::HS256, Some(&secret), None));
         let jwt = Tokens::Jwt(jwt.expect("key should be valid").into());
         let now = now();
-        for (claims, counts) in [
+        for (claims, is_valid) in [
             (
                 serde_json::json!({"username": "ann", "revision": 8, "exp": now + 60}),
                 true,
@@ -305,12 +311,12 @@ mod tests {
                 false,
             ),
         ] {
-            for (method, counts) in [(Algorithm::HS256, counts), (Algorithm::HS512, false)] {
+            for (method, is_valid) in [(Algorithm::HS256, is_valid), (Algorithm::HS512, false)] {
                 let key = EncodingKey::from_secret(b"secret");
                 let token =
                     encode(&Header::new(method), &claims, &key).expect("signing should succeed");
                 let caller = jwt.caller(&auth(), &token);
-                assert_eq!(caller.is_some(), counts, "{method:?} {claims}");
+                assert_eq!(caller.is_some(), is_valid, "{method:?} {claims}");
             }
         }
     }

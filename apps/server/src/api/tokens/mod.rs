@@ -46,15 +46,15 @@ impl Tokens {
     /// # Errors
     ///
     /// Returns an error if this server has only a verification key.
-    pub fn make(&self, auth: &Auth, user: &str) -> Result<String, Status> {
+    pub fn issue(&self, auth: &Auth, user: &str) -> Result<String, Status> {
         let claims = Claims {
             username: user.to_owned(),
             revision: auth.revision + 1,
             ..Claims::default()
         };
         match self {
-            Self::Simple(simple) => Ok(simple.make(claims)),
-            Self::Jwt(jwt) => jwt.make(claims),
+            Self::Simple(simple) => Ok(simple.issue(claims)),
+            Self::Jwt(jwt) => jwt.issue(claims),
         }
     }
 }
@@ -71,7 +71,7 @@ impl Api {
         };
         MemberAttributes {
             token_key,
-            ..self.known[&self.id.0].clone()
+            ..self.initial_attributes[&self.id.0].clone()
         }
     }
 
@@ -83,7 +83,7 @@ impl Api {
         if public.is_some() && public != self.token_key(own.id) {
             self.node.propose(Kind::Attributes(own)).await?;
         }
-        self.tokens.make(auth, user)
+        self.tokens.issue(auth, user)
     }
 
     /// Returns a token's claims, or `None` if it is invalid or expired.
@@ -102,7 +102,7 @@ impl Api {
     fn token_key(&self, member: u64) -> Option<Bytes> {
         let key = self.reader.attributes().get(&member)?.token_key.clone()?;
         let members = self.node.status().members;
-        let is_member = members.iter().any(|known| known.id.0 == member);
+        let is_member = members.iter().any(|listed| listed.id.0 == member);
         (is_member && key.cluster_id == self.node.cluster_id()).then_some(key.public)
     }
 }
@@ -120,6 +120,6 @@ impl Claims {
 }
 
 fn now() -> u64 {
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
-    since_1970.map_or(0, |since| since.as_secs())
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
+    since_epoch.map_or(0, |since| since.as_secs())
 }

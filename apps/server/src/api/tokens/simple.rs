@@ -26,7 +26,7 @@ pub struct Simple {
     key: KeyPair,
     /// The lifetime of a token after its last use.
     ttl: Duration,
-    used: Mutex<HashMap<String, CachedToken>>,
+    cache: Mutex<HashMap<String, CachedToken>>,
 }
 
 /// A token that was recently used on this member. Its signature is verified only once, because
@@ -38,7 +38,7 @@ struct CachedToken {
     member: u64,
     /// The issuing member's public key at the time of verification.
     key: Bytes,
-    last: Instant,
+    last_used: Instant,
 }
 
 impl Simple {
@@ -49,11 +49,16 @@ impl Simple {
     ///
     /// Returns an error if the key file cannot be read or written.
     pub fn open(id: ReplicaId, dir: &Path, ttl: Duration) -> Result<Self, DirError> {
-        let key = read_or_make(&data_dir::token_key_file(dir));
+        let key = read_or_generate(&data_dir::token_key_file(dir));
         let path = dir.into();
         let key = key.map_err(|source| DirError::Io { path, source })?;
-        let used = Mutex::default();
-        Ok(Self { id, key, ttl, used })
+        let cache = Mutex::default();
+        Ok(Self {
+            id,
+            key,
+            ttl,
+            cache,
+        })
     }
 
     /// Returns the public key that verifies this member's tokens.
@@ -61,7 +66,7 @@ impl Simple {
         Bytes::copy_from_slice(self.key.public_key_raw())
     }
 
-    pub(super) fn make(&self, claims: Claims) -> String {
+    pub(super) fn issue(&self, claims: Claims) -> String {
         let header = Header {
             kid: Some(self.id.0.to_string()),
             ..Header::new(Algorithm::EdDSA)
@@ -82,17 +87,19 @@ impl Simple {
         key_of: impl Fn(u64) -> Option<Bytes>,
     ) -> Option<Claims> {
         match self.refresh_cached(token) {
-            Some(used) => (key_of(used.member)? == used.key).then_some(used.claims),
+            Some(cached) => (key_of(cached.member)? == cached.key).then_some(cached.claims),
             None => self.verify_and_cache(token, key_of),
         }
     }
 
     /// Refreshes a recently used token. Returns `None` if the token is not in the cache.
     fn refresh_cached(&self, token: &str) -> Option<CachedToken> {
-        let mut all = self.used.lock();
-        let used = all.get_mut(token).filter(|used| self.is_recent(used))?;
-        used.last = Instant::now();
-        Some(used.clone())
+        let mut cache = self.cache.lock();
+        let cached = cache
+            .get_mut(token)
+            .filter(|cached| self.is_recent(cached))?;
+        cached.last_used = Instant::now();
+        Some(cached.clone())
     }
 
     /// Verifies a token's signature and age, and caches it.
@@ -111,26 +118,26 @@ impl Simple {
         if claims.iat?.saturating_add(self.ttl.as_secs()) < now() {
             return None;
         }
-        let used = CachedToken {
+        let cached = CachedToken {
             claims: claims.clone(),
             member,
             key,
-            last: Instant::now(),
+            last_used: Instant::now(),
         };
-        let mut all = self.used.lock();
-        all.retain(|_, used| self.is_recent(used));
-        all.insert(token.to_owned(), used);
+        let mut cache = self.cache.lock();
+        cache.retain(|_, cached| self.is_recent(cached));
+        cache.insert(token.to_owned(), cached);
         Some(claims)
     }
 
-    fn is_recent(&self, used: &CachedToken) -> bool {
-        used.last.elapsed() < self.ttl
+    fn is_recent(&self, cached: &CachedToken) -> bool {
+        cached.last_used.elapsed() < self.ttl
     }
 }
 
 /// Reads the signing key from a file. A missing or corrupt key is replaced with a new one. The only
 /// consequence is that users must log in again.
-fn read_or_make(path: &Path) -> io::Result<KeyPair> {
+fn read_or_generate(path: &Path) -> io::Result<KeyPair> {
     let pem = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         read => read?,

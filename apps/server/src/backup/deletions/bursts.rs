@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime};
 
 /// The maximum number of bursts to keep. A limit is needed because clients may delete single keys
 /// continuously.
-const KEPT_MAX: usize = 20;
+const REPORTED_MAX: usize = 20;
 /// A burst ends after a pause of this length.
-const PAUSE: Duration = Duration::from_secs(3);
+const GAP: Duration = Duration::from_secs(3);
 /// A command that deletes at least this many keys is never merged with other commands.
 const LARGE: usize = 100;
 /// A burst with fewer keys than this is merged with concurrent small bursts in other directories.
@@ -60,7 +60,7 @@ impl Burst {
     }
 
     fn has_ended_at(&self, time: SystemTime) -> bool {
-        self.last + PAUSE < time
+        self.last + GAP < time
     }
 
     /// Adds `next` to the open burst for `key`. If that burst has already ended, replaces it with
@@ -80,8 +80,8 @@ impl Burst {
     }
 }
 
-fn common_prefix<'a>(one: &'a [u8], other: &[u8]) -> &'a [u8] {
-    &one[..one.iter().zip(other).take_while(|(a, b)| a == b).count()]
+fn common_prefix<'a>(left: &'a [u8], right: &[u8]) -> &'a [u8] {
+    &left[..left.iter().zip(right).take_while(|(a, b)| a == b).count()]
 }
 
 /// The largest bursts in a sequence of deletions.
@@ -101,7 +101,7 @@ impl Bursts {
     /// Adds the next command.
     pub fn add(&mut self, command: Burst) {
         let now = command.first;
-        if self.swept.is_none_or(|swept| swept + PAUSE < now) {
+        if self.swept.is_none_or(|swept| swept + GAP < now) {
             self.close_where(|burst| burst.has_ended_at(now));
             self.swept = Some(now);
         }
@@ -147,7 +147,7 @@ impl Bursts {
         self.largest.push(burst);
         self.largest
             .sort_by_key(|burst| Reverse((burst.keys, burst.revision_before)));
-        self.largest.truncate(KEPT_MAX);
+        self.largest.truncate(REPORTED_MAX);
     }
 }
 

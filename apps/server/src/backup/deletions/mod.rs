@@ -35,7 +35,7 @@ struct DeletionTracker {
 /// Lists the largest deletions after `since`, oldest first.
 pub(super) fn list(archive: Archive, since: SystemTime) -> Result<String, ReplayError> {
     let scratch = scratch_dir()?;
-    let _sign = progress::busy("replaying");
+    let _spinner = progress::busy("replaying");
     let clock = archive.wall_clock()?;
     let create = |dir: &Path| {
         empty_store(dir).map(|store| DeletionTracker {
@@ -64,20 +64,20 @@ pub(super) fn list(archive: Archive, since: SystemTime) -> Result<String, Replay
 fn describe(burst: &Burst) -> String {
     let time = Utc(burst.first);
     let prefix = burst.prefix.escape_ascii();
-    let mut what = match burst.keys {
+    let mut description = match burst.keys {
         1 => format!("1 key \"{prefix}\""),
         keys => format!("{keys} keys with prefix \"{prefix}\""),
     };
     if let Ok(duration) = burst.last.duration_since(burst.first)
         && !duration.is_zero()
     {
-        what += &format!(" over {:.1} s", duration.as_secs_f64());
+        description += &format!(" over {:.1} s", duration.as_secs_f64());
     }
     if burst.cause == Cause::Lease {
-        what += " (lease expired or revoked)";
+        description += " (lease expired or revoked)";
     }
     let before = burst.revision_before;
-    format!("  {time}: {what}; to restore the preceding state, use --revision {before}\n")
+    format!("  {time}: {description}; to restore the preceding state, use --revision {before}\n")
 }
 
 fn cause(command: Bytes) -> Cause {
@@ -120,8 +120,8 @@ impl RawStateMachine for DeletionTracker {
 }
 
 impl DurableStateMachine for DeletionTracker {
-    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
-        self.store.commit(upto, library)
+    fn commit(&mut self, up_to: LogId, library: &LibraryState) -> io::Result<()> {
+        self.store.commit(up_to, library)
     }
 
     fn last_persisted(&self) -> (LogId, LibraryState) {

@@ -20,7 +20,7 @@ pub struct Entries<'a> {
     /// The pages on the path from the root to the next entry, and the index of the next element in
     /// each page.
     path: Vec<(Page, usize)>,
-    newest: Bytes,
+    last_key: Bytes,
 }
 
 impl<'a> Entries<'a> {
@@ -30,7 +30,7 @@ impl<'a> Entries<'a> {
     ///
     /// Returns an error if the root page cannot be read.
     pub fn of_root(pages: &'a Pages) -> io::Result<Self> {
-        Ok(Self::below(pages, pages.page(pages.root())?))
+        Ok(Self::starting_at(pages, pages.page(pages.root())?))
     }
 
     /// Iterates over the bucket described by `value`, an entry of the root bucket. Small buckets
@@ -40,28 +40,28 @@ impl<'a> Entries<'a> {
     ///
     /// Returns an error if the bucket's first page cannot be read.
     pub fn of_bucket(pages: &'a Pages, mut value: Bytes) -> io::Result<Self> {
-        let wrong = || corrupt("invalid bucket header");
-        let root = value.try_get_u64_le().map_err(|_| wrong())?;
-        let _sequence = value.try_get_u64_le().map_err(|_| wrong())?;
+        let invalid = || corrupt("invalid bucket header");
+        let root = value.try_get_u64_le().map_err(|_| invalid())?;
+        let _sequence = value.try_get_u64_le().map_err(|_| invalid())?;
         let page = match root {
             0 => Page::new(value)
                 .filter(|page| page.is_leaf)
-                .ok_or_else(wrong)?,
+                .ok_or_else(invalid)?,
             root => pages.page(root)?,
         };
-        Ok(Self::below(pages, page))
+        Ok(Self::starting_at(pages, page))
     }
 
-    fn below(pages: &'a Pages, page: Page) -> Self {
+    fn starting_at(pages: &'a Pages, page: Page) -> Self {
         Self {
             pages,
             path: vec![(page, 0)],
-            newest: Bytes::new(),
+            last_key: Bytes::new(),
         }
     }
 
     fn advance(&mut self) -> io::Result<Option<Entry>> {
-        let wrong = |what| corrupt(format!("a page {what}"));
+        let invalid = |reason| corrupt(format!("a page {reason}"));
         while let Some((page, next)) = self.path.last_mut() {
             let index = *next;
             *next += 1;
@@ -69,18 +69,18 @@ impl<'a> Entries<'a> {
                 self.path.pop();
             } else if page.is_leaf {
                 let entry = page.entry(index);
-                let entry = entry.ok_or_else(|| wrong("has an entry out of bounds"))?;
-                if entry.key <= self.newest {
-                    return Err(wrong("has keys out of order"));
+                let entry = entry.ok_or_else(|| invalid("has an entry out of bounds"))?;
+                if entry.key <= self.last_key {
+                    return Err(invalid("has keys out of order"));
                 }
-                self.newest = entry.key.clone();
+                self.last_key = entry.key.clone();
                 return Ok(Some(entry));
             } else {
                 let child = page.child(index);
-                let child = child.ok_or_else(|| wrong("has too many elements"))?;
+                let child = child.ok_or_else(|| invalid("has too many elements"))?;
                 let child = self.pages.page(child)?;
                 if child.count == 0 || self.path.len() == DEPTH_MAX {
-                    return Err(wrong("has an empty child or is nested too deeply"));
+                    return Err(invalid("has an empty child or is nested too deeply"));
                 }
                 self.path.push((child, 0));
             }

@@ -25,6 +25,6 @@ const AUTH: &str = "auth";
 const AUTH_USERS: &str = "authUsers";
 const AUTH_ROLES: &str = "authRoles";
 
-fn corrupt(what: impl Into<String>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, what.into())
+fn corrupt(reason: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }

@@ -102,14 +102,14 @@ impl Pages {
     ///
     /// Returns an error if the file cannot be read or `id` is not a valid branch or leaf page.
     pub fn page(&self, id: u64) -> io::Result<Page> {
-        let wrong = || corrupt(format!("page {id} is not a valid tree page"));
+        let invalid = || corrupt(format!("page {id} is not a valid tree page"));
         if !(2..self.count).contains(&id) {
-            return Err(wrong());
+            return Err(invalid());
         }
         let mut header = [0; HEADER_BYTES];
         self.file.read_exact_at(&mut header, id * self.page_bytes)?;
-        let page = Page::new(Bytes::copy_from_slice(&header)).ok_or_else(wrong)?;
-        let pages = 1 + u64::from(page.u32(12).ok_or_else(wrong)?);
+        let page = Page::new(Bytes::copy_from_slice(&header)).ok_or_else(invalid)?;
+        let pages = 1 + u64::from(page.u32(12).ok_or_else(invalid)?);
         let bytes = pages * self.page_bytes;
         let max_bytes = if page.is_leaf {
             LEAF_BYTES_MAX
@@ -117,12 +117,12 @@ impl Pages {
             BRANCH_BYTES_MAX
         };
         if page.u64(0) != Some(id) || pages > self.count - id || bytes > max_bytes {
-            return Err(wrong());
+            return Err(invalid());
         }
         let mut content = vec![0; bytes as usize];
         self.file
             .read_exact_at(&mut content, id * self.page_bytes)?;
-        Page::new(content.into()).ok_or_else(wrong)
+        Page::new(content.into()).ok_or_else(invalid)
     }
 }
 
@@ -146,9 +146,9 @@ impl Meta {
             let bytes = stored[at..at + 8].try_into();
             u64::from_le_bytes(bytes.expect("slice should be 8 bytes long"))
         };
-        let begin = u64::from(MAGIC) | u64::from(VERSION) << 32;
-        let is_sound = number(0) == begin && number(56) == fnv_1a(&stored[..56]);
-        Ok(is_sound.then(|| Self {
+        let signature = u64::from(MAGIC) | u64::from(VERSION) << 32;
+        let is_valid = number(0) == signature && number(56) == fnv_1a(&stored[..56]);
+        Ok(is_valid.then(|| Self {
             page_bytes: number(8) & u64::from(u32::MAX),
             root: number(16),
             count: number(40),
@@ -188,13 +188,13 @@ impl Page {
     /// Parses a page. Returns `None` if it is neither a branch nor a leaf.
     pub fn new(bytes: Bytes) -> Option<Self> {
         let header = bytes.get(..HEADER_BYTES)?;
-        let half = |at| u16::from_le_bytes([header[at], header[at + 1]]);
-        let is_leaf = match half(8) {
+        let u16_at = |at| u16::from_le_bytes([header[at], header[at + 1]]);
+        let is_leaf = match u16_at(8) {
             BRANCH => false,
             LEAF => true,
             _ => return None,
         };
-        let count = half(10).into();
+        let count = u16_at(10).into();
         Some(Self {
             bytes,
             is_leaf,

@@ -81,13 +81,13 @@ pub fn decode(entries: impl Fn(&str) -> io::Result<Vec<Entry>>) -> io::Result<Re
 
 fn lease(entry: Entry) -> io::Result<(i64, Lease)> {
     let stored = StoredLease::decode(entry.value).ok();
-    let is_sound = |lease: &StoredLease| {
+    let is_valid = |lease: &StoredLease| {
         lease.id.to_be_bytes() == entry.key[..]
             && lease.id != 0
             && (1..=TTL_MAX).contains(&lease.ttl)
     };
     let StoredLease { id, ttl } = stored
-        .filter(is_sound)
+        .filter(is_valid)
         .ok_or_else(|| corrupt("invalid lease record"))?;
     let granted = 0;
     Ok((

@@ -17,14 +17,14 @@ pub const COMPACTED: [&str; 2] = ["finishedCompactRev", "scheduledCompactRev"];
 /// The key of the storage version, present since etcd 3.6.
 const STORAGE_VERSION: &str = "storageVersion";
 /// The latest supported storage version.
-const NEWEST: (u32, u32) = (3, 7);
+const VERSION_MAX: (u32, u32) = (3, 7);
 
 /// An etcd snapshot that has been fully read and verified.
 #[derive(Debug)]
 pub struct Snapshot {
     pages: Pages,
     buckets: BTreeMap<Bytes, Bytes>,
-    point: Checkpoint,
+    checkpoint: Checkpoint,
     summary: Summary,
 }
 
@@ -34,7 +34,7 @@ impl Snapshot {
     /// # Errors
     ///
     /// Returns an error if the file cannot be read.
-    pub fn is_in(file: &File) -> io::Result<bool> {
+    pub fn has_magic(file: &File) -> io::Result<bool> {
         Pages::has_magic(file)
     }
 
@@ -58,13 +58,13 @@ impl Snapshot {
         let mut snapshot = Self {
             pages,
             buckets,
-            point: Checkpoint::default(),
+            checkpoint: Checkpoint::default(),
             summary: Summary::default(),
         };
         snapshot.check_version()?;
         snapshot.summary = snapshot.summarize()?;
-        snapshot.point = snapshot.read_point()?;
-        snapshot.summary.revision = snapshot.point.revision;
+        snapshot.checkpoint = snapshot.read_checkpoint()?;
+        snapshot.summary.revision = snapshot.checkpoint.revision;
         Ok(snapshot)
     }
 
@@ -74,8 +74,8 @@ impl Snapshot {
     }
 
     /// Returns the snapshot's metadata.
-    pub fn point(&self) -> &Checkpoint {
-        &self.point
+    pub fn checkpoint(&self) -> &Checkpoint {
+        &self.checkpoint
     }
 
     /// Returns the snapshot's records, oldest first.
@@ -120,11 +120,11 @@ impl Snapshot {
         let stored = String::from_utf8_lossy(&stored);
         let mut numbers = stored.split('.').map(str::parse);
         match (numbers.next(), numbers.next()) {
-            (Some(Ok(major)), Some(Ok(minor))) if (major, minor) <= NEWEST => Ok(()),
+            (Some(Ok(major)), Some(Ok(minor))) if (major, minor) <= VERSION_MAX => Ok(()),
             _ => {
-                let (major, minor) = NEWEST;
-                let known = format!("the latest supported version is {major}.{minor}");
-                Err(corrupt(format!("written by etcd {stored}, but {known}")))
+                let (major, minor) = VERSION_MAX;
+                let hint = format!("the latest supported version is {major}.{minor}");
+                Err(corrupt(format!("written by etcd {stored}, but {hint}")))
             }
         }
     }
@@ -132,7 +132,7 @@ impl Snapshot {
     /// Reads every entry once to verify and summarize the snapshot.
     fn summarize(&self) -> io::Result<Summary> {
         let mut summary = Summary::default();
-        let mut newest = Revision::default();
+        let mut last = Revision::default();
         for (name, value) in &self.buckets {
             summary.hash = crc32c::crc32c_append(summary.hash, name);
             for entry in Entries::of_bucket(&self.pages, value.clone())? {
@@ -141,35 +141,35 @@ impl Snapshot {
                 summary.hash = crc32c::crc32c_append(summary.hash, &value);
                 if name == KEY.as_bytes() {
                     let (revision, _) = version::decode(&key, &value)?;
-                    if revision <= newest {
+                    if revision <= last {
                         return Err(corrupt(format!("duplicate revision {revision}")));
                     }
-                    newest = revision;
+                    last = revision;
                     summary.records += 1;
                 }
             }
         }
-        summary.revision = newest.main;
+        summary.revision = last.main;
         Ok(summary)
     }
 
-    fn read_point(&self) -> io::Result<Checkpoint> {
-        let mut point = Checkpoint::default();
+    fn read_checkpoint(&self) -> io::Result<Checkpoint> {
+        let mut checkpoint = Checkpoint::default();
         for name in COMPACTED {
             if let Some(stored) = self.meta(name)? {
                 let (revision, _) = version::decode_revision(&stored)?;
-                point.compacted = point.compacted.max(revision.main);
+                checkpoint.compacted = checkpoint.compacted.max(revision.main);
             }
         }
         // Compaction may have removed the latest tombstone.
-        point.revision = point
+        checkpoint.revision = checkpoint
             .revision
             .max(self.summary.revision)
-            .max(point.compacted);
-        if point.revision > REVISION_MAX {
+            .max(checkpoint.compacted);
+        if checkpoint.revision > REVISION_MAX {
             return Err(corrupt("revision is too high"));
         }
-        point.registry = registry::decode(|name| self.entries(name)?.collect())?;
-        Ok(point)
+        checkpoint.registry = registry::decode(|name| self.entries(name)?.collect())?;
+        Ok(checkpoint)
     }
 }

@@ -59,16 +59,16 @@ pub fn decode(key: &[u8], value: &[u8]) -> io::Result<(Revision, Option<Record>)
     if value.is_empty() {
         return Ok((revision, None));
     }
-    let wrong = || corrupt(format!("invalid record at revision {revision}"));
+    let invalid = || corrupt(format!("invalid record at revision {revision}"));
     // Decode from a slice so that the data is copied. Sharing the buffer would keep the whole page
     // in memory.
-    let version = KeyValue::decode(value).map_err(|_| wrong())?;
-    let possible = 1..=revision.main;
-    let was_put =
-        possible.contains(&version.create_revision) && possible.contains(&version.version);
-    let is_sound = !version.key.is_empty() && (is_deletion || was_put);
-    if !is_sound {
-        return Err(wrong());
+    let version = KeyValue::decode(value).map_err(|_| invalid())?;
+    let valid_range = 1..=revision.main;
+    let is_valid_put =
+        valid_range.contains(&version.create_revision) && valid_range.contains(&version.version);
+    let is_valid = !version.key.is_empty() && (is_deletion || is_valid_put);
+    if !is_valid {
+        return Err(invalid());
     }
     let record = if is_deletion {
         Record::tombstone(version.key)

@@ -34,7 +34,7 @@ const NO_FREE_LIST: u64 = u64::MAX;
 /// Returns an error if the snapshot is corrupt or an I/O operation fails.
 pub fn write(store: &mut dyn Read, out: &mut File) -> io::Result<()> {
     let mut store = SnapshotReader::begin(store)?;
-    let point = store.point().clone();
+    let checkpoint = store.checkpoint().clone();
     let mut tree = Tree::begin(out)?;
     let versions = store.by_ref().map(|stored| {
         let (revision, record) = stored?;
@@ -47,8 +47,8 @@ pub fn write(store: &mut dyn Read, out: &mut File) -> io::Result<()> {
         roots.insert(name.into(), value);
     };
     add(KEY, tree.bucket(versions)?);
-    let mut buckets = registry::encode(point.registry).to_vec();
-    buckets.push((META, meta(point.compacted)));
+    let mut buckets = registry::encode(checkpoint.registry).to_vec();
+    buckets.push((META, meta(checkpoint.compacted)));
     buckets.extend(EMPTY.map(|name| (name, Bucket::new())));
     for (name, bucket) in buckets {
         add(name, tree.bucket(bucket.into_iter().map(Ok))?);
@@ -122,8 +122,8 @@ impl<'a> Tree<'a> {
     fn leaf(&mut self, entries: &[(Vec<u8>, Vec<u8>)], kind: u32) -> io::Result<Child> {
         let mut page = NewPage::new(entries.len());
         for (key, value) in entries {
-            let place = page.add(&[key, value]);
-            let element = [kind, place, key.len() as u32, value.len() as u32];
+            let offset = page.add(&[key, value]);
+            let element = [kind, offset, key.len() as u32, value.len() as u32];
             page.elements.extend(element.map(u32::to_le_bytes).concat());
         }
         Ok(Child {
@@ -147,8 +147,8 @@ impl<'a> Tree<'a> {
     fn branch(&mut self, children: Vec<Child>) -> io::Result<Child> {
         let mut page = NewPage::new(children.len());
         for child in &children {
-            let place = page.add(&[&child.key]);
-            let element = [place, child.key.len() as u32].map(u32::to_le_bytes);
+            let offset = page.add(&[&child.key]);
+            let element = [offset, child.key.len() as u32].map(u32::to_le_bytes);
             page.elements.extend(element.concat());
             page.elements.extend(child.page.to_le_bytes());
         }
@@ -195,11 +195,11 @@ impl<'a> Tree<'a> {
     }
 }
 
-fn header(id: u64, kind: u16, count: usize, more: usize) -> Vec<u8> {
+fn header(id: u64, kind: u16, count: usize, overflow: usize) -> Vec<u8> {
     let mut header = id.to_le_bytes().to_vec();
     header.extend(kind.to_le_bytes());
     header.extend((count as u16).to_le_bytes());
-    header.extend((more as u32).to_le_bytes());
+    header.extend((overflow as u32).to_le_bytes());
     header
 }
 
@@ -222,10 +222,10 @@ impl NewPage {
 
     /// Appends the data of the next element and returns its offset relative to that element.
     fn add(&mut self, parts: &[&[u8]]) -> u32 {
-        let place = self.count * ELEMENT_BYTES - self.elements.len() + self.content.len();
+        let offset = self.count * ELEMENT_BYTES - self.elements.len() + self.content.len();
         parts
             .iter()
             .for_each(|part| self.content.extend_from_slice(part));
-        place as u32
+        offset as u32
     }
 }

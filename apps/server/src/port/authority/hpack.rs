@@ -124,9 +124,9 @@ fn take_number(fields: &mut &[u8], bits: u32) -> Option<usize> {
     if number < usize::from(mask) {
         return Some(number);
     }
-    for place in 0..NUMBER_BYTES_MAX {
+    for position in 0..NUMBER_BYTES_MAX {
         let byte = fields.split_off_first()?;
-        number += usize::from(byte & 0x7f) << (7 * place);
+        number += usize::from(byte & 0x7f) << (7 * position);
         if byte & 0x80 == 0 {
             return Some(number);
         }
@@ -141,8 +141,8 @@ fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut text = Vec::new();
     let mut code = 0;
     let mut length = 0;
-    for place in 0..bytes.len() * 8 {
-        let bit = bytes[place / 8] >> (7 - place % 8) & 1;
+    for position in 0..bytes.len() * 8 {
+        let bit = bytes[position / 8] >> (7 - position % 8) & 1;
         // `code` is relative to the first code of this length.
         code = code * 2 + usize::from(bit);
         length += 1;

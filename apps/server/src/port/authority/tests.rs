@@ -27,13 +27,13 @@ const REJECTED: &[&[u8]] = &[
 /// Enough requests to overflow the dynamic table.
 const CALLS: usize = 300;
 /// The minimum amount of random input needed to generate the requests of one connection.
-const DRAWN_BYTES: u64 = 16 << 10;
+const INPUT_BYTES_MIN: u64 = 16 << 10;
 
 /// Tests the same 50 arbitrary inputs in every run.
 fn for_all(property: fn(&mut Unstructured<'_>) -> Result<()>) {
     for number in 1..=50 {
         // The lower half of a seed is the size of the input.
-        let bytes = DRAWN_BYTES * (1 + number % 4);
+        let bytes = INPUT_BYTES_MIN * (1 + number % 4);
         arbtest(property).seed((number << 32) | bytes).run();
     }
 }
@@ -47,7 +47,7 @@ fn overwritten(sent: &[u8], chunk_bytes: usize, read_bytes: usize) -> Vec<u8> {
         let send = async move { client.write_all(sent).await.expect("write should succeed") };
         let receive = async {
             let mut names = AuthorityFilter::new();
-            let mut seen = Vec::new();
+            let mut received = Vec::new();
             loop {
                 let mut bytes = vec![0; read_bytes];
                 let mut buffer = ReadBuf::new(&mut bytes);
@@ -55,8 +55,8 @@ fn overwritten(sent: &[u8], chunk_bytes: usize, read_bytes: usize) -> Vec<u8> {
                     poll_fn(|context| names.poll_read(Pin::new(&mut server), context, &mut buffer));
                 read.await.expect("read should succeed");
                 match buffer.filled() {
-                    [] => return seen,
-                    bytes => seen.extend_from_slice(bytes),
+                    [] => return received,
+                    bytes => received.extend_from_slice(bytes),
                 }
             }
         };
@@ -165,10 +165,10 @@ fn only_invalid_authority_is_overwritten() {
         let requests = requests(draw, REJECTED)?;
         let chunk = draw.int_in_range(1..=500)?;
         let read = draw.int_in_range(1..=500)?;
-        let seen = overwritten(&requests.sent, chunk, read);
-        assert_eq!(seen.len(), requests.sent.len());
+        let received = overwritten(&requests.sent, chunk, read);
+        assert_eq!(received.len(), requests.sent.len());
         let mut decoder = Decoder::default();
-        for (mut block, sent) in blocks(&seen).into_iter().zip(requests.fields) {
+        for (mut block, sent) in blocks(&received).into_iter().zip(requests.fields) {
             let mut fields = Vec::new();
             decoder
                 .decode(&mut block, &mut fields)

@@ -75,7 +75,7 @@ fn grpc_end(bytes: &[u8], max_bytes: usize) -> Result<Option<usize>, Status> {
 #[derive(Default)]
 pub(crate) struct Json {
     /// The number of bytes scanned so far.
-    seen: usize,
+    scanned: usize,
     depth: usize,
     in_string: bool,
     is_escaped: bool,
@@ -83,17 +83,17 @@ pub(crate) struct Json {
 
 impl Json {
     fn find_end(&mut self, text: &[u8], max_bytes: usize) -> Result<Option<usize>, Status> {
-        while let Some(byte) = text.get(self.seen) {
-            self.seen += 1;
+        while let Some(byte) = text.get(self.scanned) {
+            self.scanned += 1;
             match byte {
-                _ if self.seen > max_bytes => return Err(rejected(Rejection::TooLarge)),
+                _ if self.scanned > max_bytes => return Err(rejected(Rejection::TooLarge)),
                 _ if self.is_escaped => self.is_escaped = false,
                 b'\\' => self.is_escaped = self.in_string,
                 b'"' => self.in_string = !self.in_string,
                 _ if self.in_string => {}
                 b'{' => self.depth += 1,
                 b'}' if self.depth > 1 => self.depth -= 1,
-                b'}' => return Ok(Some(std::mem::take(self).seen)),
+                b'}' => return Ok(Some(std::mem::take(self).scanned)),
                 _ => {}
             }
         }

@@ -36,19 +36,19 @@ pub(crate) use framing::{Framing, GRPC_HEADER_BYTES, Json};
 const CONNECTION_BYTES_MAX: usize = 128 << 20;
 /// The maximum number of bytes buffered across all connections. When this limit is exceeded, the
 /// requests with the oldest buffered data are rejected.
-const ALL_BYTES_MAX: usize = 512 << 20;
+const TOTAL_BYTES_MAX: usize = 512 << 20;
 /// The maximum message size on an unauthenticated connection.
 const ANONYMOUS_MESSAGE_BYTES_MAX: usize = 16 << 10;
 /// The maximum number of bytes buffered per request on an unauthenticated connection.
 const ANONYMOUS_CALL_BYTES_MAX: usize = 64 << 10;
 /// The idle timeout for draining a body after its handler has stopped reading.
-const REST_TIMEOUT: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The request memory budget of one connection.
 #[derive(Clone)]
 pub(crate) struct RequestBudget {
     connection_bytes: Arc<AtomicUsize>,
-    all: Arc<Mutex<BudgetState>>,
+    shared: Arc<Mutex<BudgetState>>,
     max_message_bytes: usize,
 }
 
@@ -84,7 +84,7 @@ impl RequestBudget {
     pub fn new(max_message_bytes: usize) -> Self {
         Self {
             connection_bytes: Arc::default(),
-            all: Arc::default(),
+            shared: Arc::default(),
             max_message_bytes,
         }
     }
@@ -103,13 +103,13 @@ impl RequestBudget {
         &self,
         body: Body,
         framing: Framing,
-        login: &Arc<AuthState>,
+        auth_state: &Arc<AuthState>,
     ) -> (Body, impl Future<Output = ()> + Send + use<>) {
         let call = Arc::new(Call::default());
         let messages = Messages {
             call: Arc::clone(&call),
             framing,
-            login: Arc::clone(login),
+            auth_state: Arc::clone(auth_state),
             max_bytes: self.max_message_bytes,
         };
         let messages = try_unfold(messages, |mut messages| async {
@@ -117,17 +117,17 @@ impl RequestBudget {
             Ok::<_, Status>(message.map(|message| (message, messages)))
         });
         let memory = self.clone();
-        let login = Arc::clone(login);
+        let auth_state = Arc::clone(auth_state);
         let reader = async move {
             let mut body = body.into_data_stream().fuse();
             tokio::select! {
                 biased;
-                end = memory.read(&mut body, &call, &login) => call.end(end),
+                end = memory.read(&mut body, &call, &auth_state) => call.end(end),
                 () = call.ended.notified() => {}
             }
             // Drain the rest of the body. The HTTP library treats frames for a dropped body as
             // errors, and closes the connection after too many such errors.
-            while let Ok(Some(Ok(_))) = timeout(REST_TIMEOUT, body.next()).await {}
+            while let Ok(Some(Ok(_))) = timeout(DRAIN_TIMEOUT, body.next()).await {}
         };
         (Body::from_stream(messages), reader)
     }
@@ -138,16 +138,16 @@ impl RequestBudget {
         &self,
         body: &mut Fuse<BodyDataStream>,
         call: &Arc<Call>,
-        login: &AuthState,
+        auth_state: &AuthState,
     ) -> Result<(), Status> {
         while let Some(bytes) = body.next().await {
             let bytes = bytes.map_err(|error| Status::from_error(error.into_inner()))?;
-            let waiting_bytes = self.append(call, &bytes)?;
+            let buffered_bytes = self.append(call, &bytes)?;
             self.reject_oldest_calls();
-            if waiting_bytes > ANONYMOUS_CALL_BYTES_MAX && login.is_anonymous() {
+            if buffered_bytes > ANONYMOUS_CALL_BYTES_MAX && auth_state.is_anonymous() {
                 // The token in the connection's first request may not have been checked yet.
                 yield_now().await;
-                if login.is_anonymous() {
+                if auth_state.is_anonymous() {
                     return Err(too_many_requests());
                 }
             }
@@ -158,7 +158,7 @@ impl RequestBudget {
     /// Appends bytes to a request's buffer and returns the new length.
     fn append(&self, call: &Arc<Call>, bytes: &[u8]) -> Result<usize, Status> {
         let Buffer {
-            bytes: waiting,
+            bytes: buffered,
             permit,
             end,
         } = &mut *call.buffer.lock();
@@ -166,11 +166,11 @@ impl RequestBudget {
         if end.is_some() || connection_bytes + bytes.len() > CONNECTION_BYTES_MAX {
             return Err(too_many_requests());
         }
-        waiting.extend_from_slice(bytes);
+        buffered.extend_from_slice(bytes);
         let permit = permit.get_or_insert_with(|| Permit::new(self, call));
-        permit.resize(waiting.len());
+        permit.resize(buffered.len());
         call.changed.notify_one();
-        Ok(waiting.len())
+        Ok(buffered.len())
     }
 
     /// Enforces the global limit by rejecting the requests with the oldest buffered data. This does
@@ -178,13 +178,13 @@ impl RequestBudget {
     /// message becomes the oldest.
     fn reject_oldest_calls(&self) {
         loop {
-            let mut all = self.all.lock();
-            let is_full = all.bytes > ALL_BYTES_MAX;
-            let Some((_, oldest)) = is_full.then(|| all.calls.pop_first()).flatten() else {
+            let mut shared = self.shared.lock();
+            let is_full = shared.bytes > TOTAL_BYTES_MAX;
+            let Some((_, oldest)) = is_full.then(|| shared.calls.pop_first()).flatten() else {
                 return;
             };
-            // Lock order: a buffer is always locked before `all`.
-            drop(all);
+            // Lock order: a buffer is always locked before `shared`.
+            drop(shared);
             if let Some(oldest) = oldest.upgrade() {
                 oldest.end(Err(too_many_requests()));
             }
@@ -208,7 +208,7 @@ impl Call {
 struct Messages {
     call: Arc<Call>,
     framing: Framing,
-    login: Arc<AuthState>,
+    auth_state: Arc<AuthState>,
     max_bytes: usize,
 }
 
@@ -218,7 +218,7 @@ impl Messages {
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         consume_budget().await;
         loop {
-            let max_bytes = if self.login.is_anonymous() {
+            let max_bytes = if self.auth_state.is_anonymous() {
                 ANONYMOUS_MESSAGE_BYTES_MAX
             } else {
                 self.max_bytes
@@ -272,10 +272,10 @@ struct Permit {
 
 impl Permit {
     fn new(memory: &RequestBudget, call: &Arc<Call>) -> Self {
-        let mut all = memory.all.lock();
-        all.last_number += 1;
-        let number = all.last_number;
-        all.calls.insert(number, Arc::downgrade(call));
+        let mut shared = memory.shared.lock();
+        shared.last_number += 1;
+        let number = shared.last_number;
+        shared.calls.insert(number, Arc::downgrade(call));
         Self {
             memory: memory.clone(),
             number,
@@ -284,8 +284,8 @@ impl Permit {
     }
 
     fn resize(&mut self, bytes: usize) {
-        let mut all = self.memory.all.lock();
-        all.bytes = all.bytes + bytes - self.bytes;
+        let mut shared = self.memory.shared.lock();
+        shared.bytes = shared.bytes + bytes - self.bytes;
         let connection = &self.memory.connection_bytes;
         connection.fetch_add(bytes, Ordering::Relaxed);
         connection.fetch_sub(self.bytes, Ordering::Relaxed);
@@ -296,6 +296,6 @@ impl Permit {
 impl Drop for Permit {
     fn drop(&mut self) {
         self.resize(0);
-        self.memory.all.lock().calls.remove(&self.number);
+        self.memory.shared.lock().calls.remove(&self.number);
     }
 }

@@ -10,9 +10,9 @@ const MIB: usize = 1 << 20;
 const MESSAGE_BYTES_MAX: usize = 64 * MIB;
 
 async fn user() -> Arc<AuthState> {
-    let login = AnonymousConnections::new().add(None).await;
-    login.succeed();
-    login
+    let auth_state = AnonymousConnections::new().add(None).await;
+    auth_state.mark_authenticated();
+    auth_state
 }
 
 /// Returns the prefix of a gRPC message of `length` bytes.
@@ -24,17 +24,17 @@ fn header(length: usize) -> Bytes {
 /// parts have been read.
 async fn call(
     memory: &RequestBudget,
-    login: &Arc<AuthState>,
+    auth_state: &Arc<AuthState>,
     framing: Framing,
     parts: Vec<Bytes>,
 ) -> BodyDataStream {
     let (sent, is_sent) = tokio::sync::oneshot::channel::<()>();
-    let silence = stream::once(async {
+    let stall = stream::once(async {
         drop(sent);
         std::future::pending().await
     });
-    let parts = stream::iter(parts).chain(silence).map(Ok::<_, Infallible>);
-    let (messages, reader) = memory.split(Body::from_stream(parts), framing, login);
+    let parts = stream::iter(parts).chain(stall).map(Ok::<_, Infallible>);
+    let (messages, reader) = memory.split(Body::from_stream(parts), framing, auth_state);
     tokio::spawn(reader);
     is_sent
         .await
@@ -43,9 +43,9 @@ async fn call(
 }
 
 /// Starts a request with an incomplete message of almost 64 MiB.
-async fn unfinished(memory: &RequestBudget, login: &Arc<AuthState>) -> BodyDataStream {
+async fn unfinished(memory: &RequestBudget, auth_state: &Arc<AuthState>) -> BodyDataStream {
     let parts = vec![header(MESSAGE_BYTES_MAX), vec![0; 63 * MIB].into()];
-    call(memory, login, Framing::Grpc, parts).await
+    call(memory, auth_state, Framing::Grpc, parts).await
 }
 
 /// Returns the status code if the request was rejected.
@@ -57,7 +57,7 @@ fn rejection(messages: &mut BodyDataStream) -> Option<Code> {
 #[tokio::test]
 async fn messages_are_reassembled_from_any_split() {
     let memory = RequestBudget::new(100);
-    let login = user().await;
+    let auth_state = user().await;
     let grpc = [&b"\0\0\0\0\x03abc"[..], b"\0\0\0\0\0", b"\0\0\0\0\x01d"];
     let json = [&br#"{"a":{"b":"}"}}"#[..], b"\n{}", br#" {"\"}":"\\"}"#];
     for length in 1..40 {
@@ -67,11 +67,11 @@ async fn messages_are_reassembled_from_any_split() {
         ] {
             let all = sent.concat();
             let parts = all.chunks(length).map(Bytes::copy_from_slice).collect();
-            let mut messages = call(&memory, &login, framing, parts).await;
+            let mut messages = call(&memory, &auth_state, framing, parts).await;
             for message in sent {
                 assert_eq!(messages.next().await.unwrap().unwrap(), message);
             }
-            assert_eq!(memory.all.lock().bytes, 0);
+            assert_eq!(memory.shared.lock().bytes, 0);
         }
     }
 }
@@ -79,24 +79,24 @@ async fn messages_are_reassembled_from_any_split() {
 #[tokio::test]
 async fn connection_limit_rejects_the_newest_request() {
     let memory = RequestBudget::new(MESSAGE_BYTES_MAX);
-    let login = user().await;
+    let auth_state = user().await;
     let mut calls = Vec::new();
     for _ in 0..3 {
-        calls.push(unfinished(&memory, &login).await);
+        calls.push(unfinished(&memory, &auth_state).await);
     }
-    let refusals: Vec<_> = calls.iter_mut().map(rejection).collect();
-    assert_eq!(refusals, [None, None, Some(Code::ResourceExhausted)]);
+    let rejections: Vec<_> = calls.iter_mut().map(rejection).collect();
+    assert_eq!(rejections, [None, None, Some(Code::ResourceExhausted)]);
 }
 
 #[tokio::test]
 async fn global_limit_rejects_the_oldest_request() {
     let first = RequestBudget::new(MESSAGE_BYTES_MAX);
-    let login = user().await;
+    let auth_state = user().await;
     let mut calls = Vec::new();
-    for _ in 0..=ALL_BYTES_MAX / MESSAGE_BYTES_MAX {
-        calls.push(unfinished(&first.next(), &login).await);
+    for _ in 0..=TOTAL_BYTES_MAX / MESSAGE_BYTES_MAX {
+        calls.push(unfinished(&first.next(), &auth_state).await);
     }
-    assert!(first.all.lock().bytes <= ALL_BYTES_MAX);
+    assert!(first.shared.lock().bytes <= TOTAL_BYTES_MAX);
     assert_eq!(rejection(&mut calls[0]), Some(Code::ResourceExhausted));
     assert!(calls[1..].iter_mut().all(|call| rejection(call).is_none()));
 }
@@ -104,11 +104,11 @@ async fn global_limit_rejects_the_oldest_request() {
 #[tokio::test]
 async fn unauthenticated_requests_have_tight_limits() {
     let memory = RequestBudget::new(MESSAGE_BYTES_MAX);
-    let login = AnonymousConnections::new().add(None).await;
+    let auth_state = AnonymousConnections::new().add(None).await;
     let large = vec![header(ANONYMOUS_MESSAGE_BYTES_MAX + 1)];
     let many = vec![header(0); ANONYMOUS_CALL_BYTES_MAX];
     for parts in [large, many] {
-        let mut messages = call(&memory, &login, Framing::Grpc, parts).await;
+        let mut messages = call(&memory, &auth_state, Framing::Grpc, parts).await;
         assert_eq!(rejection(&mut messages), Some(Code::ResourceExhausted));
     }
 }
@@ -127,9 +127,9 @@ async fn compressed_messages_are_limited_by_their_real_size() {
         Bytes::from([&[1], &header(body.len())[1..], &body].concat())
     };
     let memory = RequestBudget::new(1000);
-    let login = user().await;
+    let auth_state = user().await;
     let parts = vec![header(0), compressed(1000), compressed(1001)];
-    let mut messages = call(&memory, &login, Framing::GrpcGzip, parts).await;
+    let mut messages = call(&memory, &auth_state, Framing::GrpcGzip, parts).await;
     for length in [0, 1000] {
         let expected = [&header(length)[..], &vec![7; length]].concat();
         assert_eq!(messages.next().await.unwrap().unwrap(), expected);

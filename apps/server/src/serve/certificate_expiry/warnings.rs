@@ -6,9 +6,9 @@ use super::Expiry;
 use crate::config::CertificateSource;
 
 /// How long before expiry the warnings begin.
-const NOTICE: Duration = Duration::days(30);
+const WARNING_PERIOD: Duration = Duration::days(30);
 /// The interval between warnings about the same certificate.
-const REPEAT: Duration = Duration::DAY;
+const WARNING_INTERVAL: Duration = Duration::DAY;
 
 /// The warning state for one file.
 #[derive(Default)]
@@ -27,10 +27,14 @@ impl Warnings {
         now: OffsetDateTime,
     ) -> Option<String> {
         let file = source.file.as_ref()?.display();
-        let soon = expiries.iter().filter(|expiry| expiry.at - now <= NOTICE);
-        let first = soon.clone().min_by_key(|expiry| expiry.at)?;
-        let is_recent = |(named, at): &(Expiry, OffsetDateTime)| {
-            named == first && (now - *at).abs() < REPEAT && (first.at < *at) == (first.at < now)
+        let expiring = expiries
+            .iter()
+            .filter(|expiry| expiry.at - now <= WARNING_PERIOD);
+        let first = expiring.clone().min_by_key(|expiry| expiry.at)?;
+        let is_recent = |(warned, at): &(Expiry, OffsetDateTime)| {
+            warned == first
+                && (now - *at).abs() < WARNING_INTERVAL
+                && (first.at < *at) == (first.at < now)
         };
         if self.last.as_ref().is_some_and(is_recent) {
             return None;
@@ -38,30 +42,30 @@ impl Warnings {
         self.last = Some((first.clone(), now));
         let flag = source.flag;
         let subject = &first.subject;
-        let end = end(first.at, now);
-        let others = match soon.count() - 1 {
+        let end = describe_expiry(first.at, now);
+        let others = match expiring.count() - 1 {
             0 => String::new(),
             count => format!(
                 "; {count} more certificates in this file have expired or expire within 30 days"
             ),
         };
-        let advice = advice(flag);
+        let hint = hint(flag);
         Some(format!(
-            "{flag}: the certificate of {subject:?} in {file} {end}{others}; {advice}"
+            "{flag}: the certificate of {subject:?} in {file} {end}{others}; {hint}"
         ))
     }
 }
 
-fn end(at: OffsetDateTime, now: OffsetDateTime) -> String {
-    let moment = format!("{} {:02}:{:02} UTC", at.date(), at.hour(), at.minute());
+fn describe_expiry(at: OffsetDateTime, now: OffsetDateTime) -> String {
+    let time = format!("{} {:02}:{:02} UTC", at.date(), at.hour(), at.minute());
     if at < now {
-        format!("expired at {moment}, so new connections that depend on it fail")
+        format!("expired at {time}, so new connections that depend on it fail")
     } else {
-        format!("expires at {moment}, after which new connections that depend on it will fail")
+        format!("expires at {time}, after which new connections that depend on it will fail")
     }
 }
 
-fn advice(flag: &str) -> &'static str {
+fn hint(flag: &str) -> &'static str {
     match flag {
         "--auto-tls" => "move this file aside and restart the server to generate a new one",
         "--trusted-ca-file" | "--peer-trusted-ca-file" => {
@@ -80,7 +84,7 @@ mod tests {
         OffsetDateTime::UNIX_EPOCH + Duration::days(number)
     }
 
-    fn ending(subject: &str, at: OffsetDateTime) -> Expiry {
+    fn expiring(subject: &str, at: OffsetDateTime) -> Expiry {
         let subject = subject.into();
         let serial = String::new();
         Expiry {
@@ -99,7 +103,7 @@ mod tests {
     #[test]
     fn warns_daily_from_30_days_before_expiry() {
         let mut warnings = Warnings::default();
-        let file = [ending("CN=one", day(40))];
+        let file = [expiring("CN=one", day(40))];
         let hours = (0..40 * 24).map(|hour| day(0) + Duration::hours(hour));
         let warned = hours.filter(|now| warnings.due(&source(), &file, *now).is_some());
         assert_eq!(Vec::from_iter(warned), Vec::from_iter((10..40).map(day)));
@@ -113,14 +117,17 @@ mod tests {
                 .due(&source(), file, now)
                 .expect("a warning should be due")
         };
-        let file = [ending("CN=one", day(40)), ending("CN=ca", day(90))];
+        let file = [expiring("CN=one", day(40)), expiring("CN=ca", day(90))];
         let before = due(&file, day(40) - Duration::MINUTE);
-        let begins = r#"--cert-file: the certificate of "CN=one" in one.pem expires at 1970-02-10 00:00 UTC"#;
-        assert!(before.starts_with(begins), "{before}");
+        let prefix = r#"--cert-file: the certificate of "CN=one" in one.pem expires at 1970-02-10 00:00 UTC"#;
+        assert!(before.starts_with(prefix), "{before}");
         assert!(!before.contains("more certificates"), "{before}");
         let now = day(40) + Duration::MINUTE;
         assert!(due(&file, now).contains("expired at 1970-02-10"));
-        let other = due(&[ending("CN=ca", day(50)), ending("CN=two", day(45))], now);
+        let other = due(
+            &[expiring("CN=ca", day(50)), expiring("CN=two", day(45))],
+            now,
+        );
         assert!(
             other.contains("CN=two") && other.contains("1 more"),
             "{other}"

@@ -46,7 +46,7 @@ impl File {
     }
 
     /// Flips one bit in every byte after the first page.
-    pub(crate) fn rot(&self) {
+    pub(crate) fn corrupt(&self) {
         self.bytes()[4096..].iter_mut().for_each(|byte| *byte ^= 1);
     }
 }
@@ -97,7 +97,7 @@ enum Corruption {
 
 impl Corruption {
     /// Corrupts the file. Returns `false` if the file's contents did not change.
-    fn strike(self, file: &File) -> bool {
+    fn inject(self, file: &File) -> bool {
         let mut bytes = file.bytes();
         match self {
             Self::Bit(bit) => bytes[bit / 8] ^= 1 << (bit % 8),
@@ -131,45 +131,45 @@ fn commands() -> Vec<Kind> {
 }
 
 /// Returns the checksums of a store's records and of its history.
-fn held(driven: &TestStore) -> io::Result<(u32, Option<u64>)> {
+fn checksums(store: &TestStore) -> io::Result<(u32, Option<u64>)> {
     let failure = |_| {
-        driven
+        store
             .reader()
             .failure()
             .expect("failure should be recorded")
     };
-    let hash = driven.reader().hash().map_err(failure)?;
-    Ok((hash, driven.store.digest()))
+    let hash = store.reader().hash().map_err(failure)?;
+    Ok((hash, store.inner.digest()))
 }
 
 /// Applies the commands and returns the resulting file and the store's final checksums.
-fn written(commands: &[Kind]) -> (File, (u32, Option<u64>)) {
+fn write_file(commands: &[Kind]) -> (File, (u32, Option<u64>)) {
     let file = File::default();
-    let mut driven = TestStore::new(open(&file).unwrap());
+    let mut store = TestStore::new(open(&file).unwrap());
     for command in commands {
-        driven.apply(command.clone()).unwrap();
-        if FLUSHED_AT.contains(&driven.index) {
-            driven.store.flush().unwrap();
+        store.apply(command.clone()).unwrap();
+        if FLUSHED_AT.contains(&store.index) {
+            store.inner.flush().unwrap();
         }
     }
-    let held = held(&driven).unwrap();
-    (file, held)
+    let actual = checksums(&store).unwrap();
+    (file, actual)
 }
 
 /// Opens the file and returns the error if it is rejected as corrupt. Otherwise, checks that
 /// replaying the rest of the log produces the expected state.
 fn rejection(file: &File, commands: &[Kind], expected: (u32, Option<u64>)) -> Option<StoreError> {
-    let mut driven = match open(file) {
+    let mut store = match open(file) {
         Ok(store) => TestStore::new(store),
         Err(error) => {
             assert_names_the_file(&error);
             return Some(error);
         }
     };
-    for command in &commands[driven.index as usize..] {
-        driven.apply(command.clone()).unwrap();
+    for command in &commands[store.index as usize..] {
+        store.apply(command.clone()).unwrap();
     }
-    assert_eq!(held(&driven).unwrap(), expected);
+    assert_eq!(checksums(&store).unwrap(), expected);
     None
 }
 
@@ -182,12 +182,12 @@ fn assert_names_the_file(error: &impl ToString) {
 #[test]
 fn corruption_at_rest_is_detected_or_harmless() {
     let commands = commands();
-    let (intact, expected) = written(&commands);
+    let (intact, expected) = write_file(&commands);
     let mut rejected = 0;
     let mut harmless = 0;
     for corruption in Corruption::all(&intact, 8191) {
         let file = intact.copy();
-        if !corruption.strike(&file) {
+        if !corruption.inject(&file) {
             continue;
         }
         println!("{corruption:?}");
@@ -202,46 +202,46 @@ fn corruption_at_rest_is_detected_or_harmless() {
 #[test]
 fn corruption_while_running_is_detected_or_harmless() {
     let commands = commands();
-    let (intact, expected) = written(&commands);
-    let mut ended = 0;
+    let (intact, expected) = write_file(&commands);
+    let mut detected = 0;
     let mut harmless = 0;
     for corruption in Corruption::all(&intact, 8191) {
         let file = intact.copy();
-        let mut driven = TestStore::new(open(&file).unwrap());
-        if !corruption.strike(&file) {
+        let mut store = TestStore::new(open(&file).unwrap());
+        if !corruption.inject(&file) {
             continue;
         }
         println!("{corruption:?}");
-        match finish_log(&mut driven, &commands) {
-            Ok(held) => {
-                assert_eq!(held, expected);
+        match finish_log(&mut store, &commands) {
+            Ok(actual) => {
+                assert_eq!(actual, expected);
                 harmless += 1;
             }
             Err(error) => {
                 assert_names_the_file(&error);
-                let failure = driven.reader().failure().expect("store should have failed");
+                let failure = store.reader().failure().expect("store should have failed");
                 assert_names_the_file(&failure);
-                assert_eq!(contents(&driven.reader(), 0), Err(Rejection::Corrupt));
-                ended += 1;
+                assert_eq!(contents(&store.reader(), 0), Err(Rejection::Corrupt));
+                detected += 1;
             }
         }
-        drop(driven);
+        drop(store);
         // Later writes may have given corrupt pages valid checksums.
         drop(rejection(&file, &commands, expected));
     }
-    assert!(ended > 50 && harmless > 50, "{ended}, {harmless}");
+    assert!(detected > 50 && harmless > 50, "{detected}, {harmless}");
 }
 
 /// Applies the rest of the log, flushes, and reads all data.
-fn finish_log(driven: &mut TestStore, commands: &[Kind]) -> io::Result<(u32, Option<u64>)> {
-    for command in &commands[driven.index as usize..] {
+fn finish_log(store: &mut TestStore, commands: &[Kind]) -> io::Result<(u32, Option<u64>)> {
+    for command in &commands[store.index as usize..] {
         // A failure is reported by the commit.
-        drop(driven.apply_only(command.clone()));
-        let upto = LogId::new(driven.index, 1);
-        driven.store.commit(upto, &LibraryState::default())?;
+        drop(store.apply_only(command.clone()));
+        let up_to = LogId::new(store.index, 1);
+        store.inner.commit(up_to, &LibraryState::default())?;
     }
-    driven.store.flush()?;
-    held(driven)
+    store.inner.flush()?;
+    checksums(store)
 }
 
 /// A record key type that sorts in reverse order.
@@ -296,13 +296,13 @@ fn misordered_records_are_detected_despite_valid_checksums() {
         let mut records = write.open_table(records).unwrap();
         records.insert((main, 0), &stored[..]).unwrap();
     }
-    let point = Checkpoint {
+    let checkpoint = Checkpoint {
         revision: 3,
         ..Checkpoint::default()
     };
     let meta = redb::TableDefinition::<&str, &[u8]>::new("meta");
     let mut meta = write.open_table(meta).unwrap();
-    meta.insert("point", &point.encode()[..]).unwrap();
+    meta.insert("point", &checkpoint.encode()[..]).unwrap();
     drop(meta);
     write.commit().unwrap();
     let error = open(&file).map(drop).unwrap_err();
@@ -313,16 +313,16 @@ fn misordered_records_are_detected_despite_valid_checksums() {
 
 #[test]
 fn compaction_detects_a_missing_record() {
-    let mut driven = TestStore::in_memory();
-    driven.apply(put("key", "1")).unwrap();
-    driven.apply(put("key", "2")).unwrap();
-    driven.store.flush().unwrap();
-    let shared = driven.store.shared();
+    let mut store = TestStore::in_memory();
+    store.apply(put("key", "1")).unwrap();
+    store.apply(put("key", "2")).unwrap();
+    store.inner.flush().unwrap();
+    let shared = store.inner.shared();
     let write = shared.disk.write().unwrap();
     write.remove(&[Revision { main: 2, sub: 0 }]).unwrap();
     write.commit(&shared.read().durable).unwrap();
-    driven.apply(compact(3)).unwrap();
-    let error = driven.store.flush().unwrap_err().to_string();
+    store.apply(compact(3)).unwrap();
+    let error = store.inner.flush().unwrap_err().to_string();
     assert!(error.contains("revision 2.0 is missing"), "{error}");
 }
 
@@ -331,21 +331,24 @@ fn corrupt_old_value_fails_only_snapshots_and_can_be_salvaged() {
     use littleraft::raw::Snapshot as _;
 
     let file = File::default();
-    let mut driven = TestStore::new(open(&file).unwrap());
+    let mut store = TestStore::new(open(&file).unwrap());
     // The values are large enough to have pages of their own.
     for value in ["overwritten", "current"] {
-        driven.apply(put("key", &value.repeat(1000))).unwrap();
+        store.apply(put("key", &value.repeat(1000))).unwrap();
     }
-    driven.store.flush().unwrap();
-    let expected = contents(&driven.reader(), 0).unwrap();
-    let at = file.bytes().windows(11).position(|it| it == b"overwritten");
-    Corruption::Bit(8 * at.unwrap()).strike(&file);
-    for view in [driven.store.snapshot(), driven.reader().view()] {
+    store.inner.flush().unwrap();
+    let expected = contents(&store.reader(), 0).unwrap();
+    let at = file
+        .bytes()
+        .windows(11)
+        .position(|window| window == b"overwritten");
+    Corruption::Bit(8 * at.unwrap()).inject(&file);
+    for view in [store.inner.snapshot(), store.reader().view()] {
         assert_names_the_file(&view.unwrap().write_to(&mut io::sink()).unwrap_err());
     }
-    assert_eq!(contents(&driven.reader(), 0).unwrap(), expected);
+    assert_eq!(contents(&store.reader(), 0).unwrap(), expected);
 
-    drop(driven);
+    drop(store);
     let dir = TempDir::new().unwrap();
     let path = dir.path().join("store");
     std::fs::write(&path, &*file.bytes()).unwrap();

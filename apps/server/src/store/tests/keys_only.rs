@@ -12,29 +12,29 @@ const VALUE_BYTES: usize = 100_000;
 #[test]
 fn keys_only_range_reads_no_values() {
     let file = corruption::File::default();
-    let mut driven = TestStore::new(corruption::open(&file).unwrap());
+    let mut store = TestStore::new(corruption::open(&file).unwrap());
     let lease = LeaseGrantRequest { ttl: 60, id: 7 };
-    driven.apply(Kind::LeaseGrant(lease)).unwrap();
+    store.apply(Kind::LeaseGrant(lease)).unwrap();
     let value = "x".repeat(VALUE_BYTES);
     for number in 0..KEYS {
         let put = PutRequest {
             lease: if number % 2 == 0 { 7 } else { 0 },
             ..put_request(&format!("key{number}"), &value)
         };
-        driven.apply(Kind::Put(put)).unwrap();
+        store.apply(Kind::Put(put)).unwrap();
     }
-    let old = driven.reader().revision();
-    driven.apply(put("key0", &value)).unwrap();
-    driven.store.flush().unwrap();
+    let old = store.reader().revision();
+    store.apply(put("key0", &value)).unwrap();
+    store.inner.flush().unwrap();
 
-    let reader = driven.reader();
+    let reader = store.reader();
     for revision in [0, old] {
-        let whole = RangeRequest { revision, ..all() };
+        let full = RangeRequest { revision, ..all() };
         let keys_only = RangeRequest {
             keys_only: true,
-            ..whole.clone()
+            ..full.clone()
         };
-        let (mut expected, _) = reader.range(&whole).unwrap();
+        let (mut expected, _) = reader.range(&full).unwrap();
         for kv in &mut expected.kvs {
             kv.value = Bytes::new();
         }

@@ -7,16 +7,16 @@ use crate::command::Limits;
 /// The fixed number of keys charged per range.
 const RANGE: u64 = 50_000;
 /// The bytes charged for selecting a key.
-const FOUND: u64 = 256;
+const KEY_COST: u64 = 256;
 /// The bytes charged for selecting and reading a two-byte key with a five-byte value.
-const READ: u64 = FOUND + 32 + 2 + 5;
+const READ: u64 = KEY_COST + 32 + 2 + 5;
 
 fn apply_within(
-    driven: &mut TestStore,
+    store: &mut TestStore,
     kind: Kind,
     limits: Option<Limits>,
 ) -> Result<(), Rejection> {
-    driven.index += 1;
+    store.index += 1;
     let kind = Some(kind);
     let command = Bytes::from(
         Command {
@@ -26,10 +26,10 @@ fn apply_within(
         }
         .encode_to_vec(),
     );
-    let position = LogId::new(driven.index, 1);
-    let answer = driven.store.execute(position, 0, &command);
-    driven.commit();
-    answer.map(drop)
+    let position = LogId::new(store.index, 1);
+    let response = store.inner.execute(position, 0, &command);
+    store.commit();
+    response.map(drop)
 }
 
 fn txn(compare: Vec<Compare>, success: Vec<Request>) -> Kind {
@@ -63,18 +63,18 @@ fn compare(target: CompareTarget) -> Compare {
 /// cleanup.
 fn members() -> [TestStore; 3] {
     let history = || {
-        let mut driven = TestStore::in_memory();
+        let mut store = TestStore::in_memory();
         for key in ["a1", "a2", "a3", "c1", "c2", "d1"] {
-            driven.apply(put(key, "value")).unwrap();
+            store.apply(put(key, "value")).unwrap();
         }
-        driven.apply(Kind::DeleteRange(delete("c", "d"))).unwrap();
-        driven.apply(compact(8)).unwrap();
-        driven.apply(Kind::DeleteRange(delete("d1", ""))).unwrap();
-        driven
+        store.apply(Kind::DeleteRange(delete("c", "d"))).unwrap();
+        store.apply(compact(8)).unwrap();
+        store.apply(Kind::DeleteRange(delete("d1", ""))).unwrap();
+        store
     };
     let [in_memory, on_disk, cleaned] = [history(), history(), history()];
-    maintenance::flush(on_disk.store.shared()).unwrap();
-    cleaned.store.flush().unwrap();
+    maintenance::flush(on_disk.inner.shared()).unwrap();
+    cleaned.inner.flush().unwrap();
     [in_memory, on_disk, cleaned]
 }
 
@@ -123,8 +123,12 @@ fn all_members_agree_on_rejecting_a_command() {
             3 * READ,
         ),
         // A second key is selected to detect that the range has more keys than the limit.
-        (txn(vec![], vec![Get(first)]), RANGE + 3, READ + FOUND),
-        (txn(vec![], vec![Get(newest)]), RANGE + 3, READ + 2 * FOUND),
+        (txn(vec![], vec![Get(first)]), RANGE + 3, READ + KEY_COST),
+        (
+            txn(vec![], vec![Get(newest)]),
+            RANGE + 3,
+            READ + 2 * KEY_COST,
+        ),
         (txn(vec![by_value], vec![]), RANGE + 3, 3 * READ),
         (txn(vec![by_number; 5], vec![]), 5 * (RANGE + 3), 0),
         (txn(vec![], vec![Delete(delete("a", "b"))]), RANGE + 3, 0),
@@ -151,21 +155,21 @@ fn all_members_agree_on_rejecting_a_command() {
         (txn(vec![], vec![Get(get("d", "e"))]), RANGE + 1, 0),
     ];
     for (kind, keys, bytes) in cases {
-        for mut driven in members() {
-            let before = (driven.reader().hash().unwrap(), driven.store.digest());
+        for mut store in members() {
+            let before = (store.reader().hash().unwrap(), store.inner.digest());
             let fewer_keys = keys.checked_sub(1).map(|keys| Limits { keys, bytes });
             let fewer_bytes = bytes.checked_sub(1).map(|bytes| Limits { keys, bytes });
             for limits in [fewer_keys, fewer_bytes].into_iter().flatten() {
-                let applied = apply_within(&mut driven, kind.clone(), Some(limits));
+                let applied = apply_within(&mut store, kind.clone(), Some(limits));
                 assert_eq!(
                     applied,
                     Err(Rejection::ReadsTooMuch),
                     "{kind:?}, {limits:?}"
                 );
-                let after = (driven.reader().hash().unwrap(), driven.store.digest());
+                let after = (store.reader().hash().unwrap(), store.inner.digest());
                 assert_eq!(after, before, "rejected {kind:?} changed the store");
             }
-            let applied = apply_within(&mut driven, kind.clone(), Some(Limits { keys, bytes }));
+            let applied = apply_within(&mut store, kind.clone(), Some(Limits { keys, bytes }));
             assert_eq!(applied, Ok(()), "{kind:?}");
         }
     }
@@ -173,24 +177,24 @@ fn all_members_agree_on_rejecting_a_command() {
 
 #[test]
 fn small_request_with_huge_response_is_rejected() {
-    let mut driven = TestStore::in_memory();
+    let mut store = TestStore::in_memory();
     let megabyte = "x".repeat(1 << 20);
     for number in 0..40 {
-        driven.apply(put(&format!("a{number}"), &megabyte)).unwrap();
+        store.apply(put(&format!("a{number}"), &megabyte)).unwrap();
     }
     let reads = vec![Request::RequestRange(get("a", "b")); 100];
     let mut ops = vec![Request::RequestPut(put_request("key", "value"))];
     ops.extend(reads.clone());
-    let answer = driven.apply(txn(vec![], ops));
-    assert_eq!(answer, Err(Rejection::ReadsTooMuch));
-    assert_eq!(contents(&driven.reader(), 0).unwrap().len(), 40);
-    let Kind::Txn(only_reads) = txn(vec![], reads) else {
+    let response = store.apply(txn(vec![], ops));
+    assert_eq!(response, Err(Rejection::ReadsTooMuch));
+    assert_eq!(contents(&store.reader(), 0).unwrap().len(), 40);
+    let Kind::Txn(read_only) = txn(vec![], reads) else {
         unreachable!("`txn` returns a transaction");
     };
-    let answer = driven.reader().txn(&Caller::default(), &only_reads);
-    assert_eq!(answer, Err(Rejection::ReadsTooMuch));
-    let all_at_once = driven.apply(txn(vec![], vec![Request::RequestRange(get("a", "b"))]));
-    all_at_once.expect("a single full read should be within the limits");
+    let response = store.reader().txn(&Caller::default(), &read_only);
+    assert_eq!(response, Err(Rejection::ReadsTooMuch));
+    let in_one_range = store.apply(txn(vec![], vec![Request::RequestRange(get("a", "b"))]));
+    in_one_range.expect("a single full read should be within the limits");
 }
 
 /// Every member applies a command, but only the member that received the request has to build a
@@ -198,19 +202,19 @@ fn small_request_with_huge_response_is_rejected() {
 #[test]
 fn values_are_read_only_for_the_waiting_client() {
     let file = corruption::File::default();
-    let mut driven = TestStore::new(corruption::open(&file).unwrap());
+    let mut store = TestStore::new(corruption::open(&file).unwrap());
     let page = "x".repeat(4096);
     for number in 0..100 {
-        driven.apply(put(&format!("a{number}"), &page)).unwrap();
+        store.apply(put(&format!("a{number}"), &page)).unwrap();
     }
-    driven.store.flush().unwrap();
+    store.inner.flush().unwrap();
     let read = encode(txn(vec![], vec![Request::RequestRange(get("a", "b"))]));
-    let position = LogId::new(driven.index + 1, 1);
-    let applied = driven.store.execute(position, 0, &read).unwrap();
-    file.rot();
-    let answer = applied.answer();
+    let position = LogId::new(store.index + 1, 1);
+    let applied = store.inner.execute(position, 0, &read).unwrap();
+    file.corrupt();
+    let response = applied.into_response();
     assert_eq!(
-        answer,
+        response,
         Err(Rejection::Corrupt),
         "values should be read lazily"
     );
@@ -225,11 +229,11 @@ fn deletion_without_prev_kv_is_unlimited() {
 /// The limits come from the log, so that all members reach the same state.
 #[test]
 fn command_without_limits_is_unlimited() {
-    let mut driven = TestStore::in_memory();
-    driven.apply(put("a1", "value")).unwrap();
+    let mut store = TestStore::in_memory();
+    store.apply(put("a1", "value")).unwrap();
     let read = txn(vec![], vec![Request::RequestRange(get("a", "b"))]);
     let none = Some(Limits::default());
-    let rejected = apply_within(&mut driven, read.clone(), none);
+    let rejected = apply_within(&mut store, read.clone(), none);
     assert_eq!(rejected, Err(Rejection::ReadsTooMuch));
-    assert_eq!(apply_within(&mut driven, read, None), Ok(()));
+    assert_eq!(apply_within(&mut store, read, None), Ok(()));
 }

@@ -34,7 +34,7 @@ use crate::command::{Caller, MemberAttributes};
 /// A store together with its log position. Each command is its own batch unless the test uses
 /// `apply_only` and `commit`.
 struct TestStore {
-    store: Store,
+    inner: Store,
     index: u64,
     /// The timestamp of subsequent entries, in nanoseconds.
     time: u64,
@@ -44,7 +44,7 @@ impl TestStore {
     fn new(store: Store) -> Self {
         let index = store.last_persisted().0.index;
         Self {
-            store,
+            inner: store,
             index,
             time: 0,
         }
@@ -60,32 +60,34 @@ impl TestStore {
 
     /// Applies a command on behalf of `caller`.
     fn apply_for(&mut self, caller: &Caller, kind: Kind) -> Result<CommandResponse, Rejection> {
-        let answer = self.apply_command(encode_for(Some(caller.clone()), kind));
+        let response = self.apply_command(encode_for(Some(caller.clone()), kind));
         self.commit();
-        answer
+        response
     }
 
     fn apply_command(&mut self, command: Bytes) -> Result<CommandResponse, Rejection> {
         self.index += 1;
         let position = LogId::new(self.index, 1);
-        self.store.execute(position, self.time, &command)?.answer()
+        self.inner
+            .execute(position, self.time, &command)?
+            .into_response()
     }
 
     fn commit(&mut self) {
         let library = LibraryState(Bytes::from(format!("members at {}", self.index)));
-        self.store
+        self.inner
             .commit(LogId::new(self.index, 1), &library)
             .expect("in-memory store should not fail");
     }
 
     fn apply(&mut self, kind: Kind) -> Result<CommandResponse, Rejection> {
-        let answer = self.apply_only(kind);
+        let response = self.apply_only(kind);
         self.commit();
-        answer
+        response
     }
 
     fn reader(&self) -> Reader {
-        self.store.reader()
+        self.inner.reader()
     }
 }
 
@@ -154,15 +156,15 @@ fn store_file(dir: &TempDir) -> PathBuf {
 
 #[test]
 fn only_writes_increment_the_revision() {
-    let mut driven = TestStore::in_memory();
-    let reader = driven.reader();
+    let mut store = TestStore::in_memory();
+    let reader = store.reader();
     assert_eq!(reader.revision(), 1);
-    driven.apply(put("a", "1")).unwrap();
-    driven.apply(Kind::DeleteRange(delete("none", ""))).unwrap();
+    store.apply(put("a", "1")).unwrap();
+    store.apply(Kind::DeleteRange(delete("none", ""))).unwrap();
     assert_eq!(reader.revision(), 2);
-    driven.apply(put("a", "2")).unwrap();
-    driven.apply(Kind::DeleteRange(delete("a", ""))).unwrap();
-    driven.apply(put("a", "3")).unwrap();
+    store.apply(put("a", "2")).unwrap();
+    store.apply(Kind::DeleteRange(delete("a", ""))).unwrap();
+    store.apply(put("a", "3")).unwrap();
     assert_eq!(reader.revision(), 5);
     let (page, _) = reader.range(&all()).unwrap();
     assert_eq!((page.kvs[0].version, page.kvs[0].create_revision), (1, 5));
@@ -174,14 +176,14 @@ fn only_writes_increment_the_revision() {
 
 #[test]
 fn uncommitted_writes_are_invisible() {
-    let mut driven = TestStore::in_memory();
-    let reader = driven.reader();
-    driven.apply(put("a", "1")).unwrap();
-    driven.apply_only(put("a", "2")).unwrap();
+    let mut store = TestStore::in_memory();
+    let reader = store.reader();
+    store.apply(put("a", "1")).unwrap();
+    store.apply_only(put("a", "2")).unwrap();
     assert_eq!(contents(&reader, 0), Ok(pairs(&[("a", "1")])));
-    driven.store.flush().unwrap();
+    store.inner.flush().unwrap();
     assert_eq!(contents(&reader, 0), Ok(pairs(&[("a", "1")])));
-    driven.commit();
+    store.commit();
     assert_eq!(contents(&reader, 0), Ok(pairs(&[("a", "2")])));
 }
 
@@ -242,12 +244,12 @@ fn rejected_transaction_changes_nothing() {
     ];
     for (request, rejection) in rejected {
         for nested in [false, true] {
-            let mut driven = TestStore::in_memory();
-            driven.apply(put("a", "1")).unwrap();
-            driven.apply(put("a", "2")).unwrap();
-            driven.apply(compact(3)).unwrap();
-            let hash = driven.reader().hash().unwrap();
-            let digest = driven.store.digest();
+            let mut store = TestStore::in_memory();
+            store.apply(put("a", "1")).unwrap();
+            store.apply(put("a", "2")).unwrap();
+            store.apply(compact(3)).unwrap();
+            let hash = store.reader().hash().unwrap();
+            let digest = store.inner.digest();
             let last = if nested {
                 let success = vec![op(request.clone())];
                 op(Request::RequestTxn(TxnRequest {
@@ -266,11 +268,11 @@ fn rejected_transaction_changes_nothing() {
                 success,
                 ..TxnRequest::default()
             };
-            assert_eq!(driven.apply(Kind::Txn(txn)), Err(rejection));
-            assert_eq!(contents(&driven.reader(), 0), Ok(pairs(&[("a", "2")])));
-            assert_eq!(driven.reader().revision(), 3);
+            assert_eq!(store.apply(Kind::Txn(txn)), Err(rejection));
+            assert_eq!(contents(&store.reader(), 0), Ok(pairs(&[("a", "2")])));
+            assert_eq!(store.reader().revision(), 3);
             assert_eq!(
-                (driven.reader().hash().unwrap(), driven.store.digest()),
+                (store.reader().hash().unwrap(), store.inner.digest()),
                 (hash, digest)
             );
         }
@@ -279,8 +281,8 @@ fn rejected_transaction_changes_nothing() {
 
 #[test]
 fn operations_see_earlier_writes_but_compares_do_not() {
-    let mut driven = TestStore::in_memory();
-    driven.apply(put("a", "old")).unwrap();
+    let mut store = TestStore::in_memory();
+    store.apply(put("a", "old")).unwrap();
     let is_new = Compare {
         key: Bytes::from_static(b"b"),
         target: CompareTarget::Version as i32,
@@ -301,7 +303,7 @@ fn operations_see_earlier_writes_but_compares_do_not() {
         ],
         ..TxnRequest::default()
     };
-    let Ok(CommandResponse::Txn(response)) = driven.apply(Kind::Txn(txn)) else {
+    let Ok(CommandResponse::Txn(response)) = store.apply(Kind::Txn(txn)) else {
         panic!("refused");
     };
     let text = format!("{response:?}");
@@ -309,12 +311,12 @@ fn operations_see_earlier_writes_but_compares_do_not() {
         text.contains("count: 1") && text.contains("b\"new\"") && !text.contains("old"),
         "{text}"
     );
-    assert_eq!(driven.reader().revision(), 3);
+    assert_eq!(store.reader().revision(), 3);
 }
 
 #[test]
 fn missing_key_compares_as_zero_except_by_value() {
-    let driven = TestStore::in_memory();
+    let store = TestStore::in_memory();
     let holds = |target: CompareTarget, result: CompareResult| {
         let compare = Compare {
             key: Bytes::from_static(b"missing"),
@@ -327,7 +329,7 @@ fn missing_key_compares_as_zero_except_by_value() {
             compare,
             ..TxnRequest::default()
         };
-        driven
+        store
             .reader()
             .txn(&Caller::default(), &txn)
             .unwrap()
@@ -359,17 +361,17 @@ fn log_replay_restores_state_after_any_crash() {
         for flush_every in [1, 3, 100] {
             let file = corruption::File::default();
             {
-                let mut driven = TestStore::new(corruption::open(&file).unwrap());
+                let mut store = TestStore::new(corruption::open(&file).unwrap());
                 for (n, command) in commands[..crash_at].iter().enumerate() {
-                    drop(driven.apply(command.clone()));
+                    drop(store.apply(command.clone()));
                     if n % flush_every == 0 {
-                        driven.store.flush().unwrap();
+                        store.inner.flush().unwrap();
                     }
                 }
                 // Without its thread, the store drops unflushed data, which simulates a crash.
             }
-            let mut driven = TestStore::new(corruption::open(&file).unwrap());
-            let (position, library) = driven.store.last_persisted();
+            let mut store = TestStore::new(corruption::open(&file).unwrap());
+            let (position, library) = store.inner.last_persisted();
             if position.index > 0 {
                 assert_eq!(
                     library.0,
@@ -379,14 +381,14 @@ fn log_replay_restores_state_after_any_crash() {
             let replayed = usize::try_from(position.index).unwrap();
             assert!(replayed <= crash_at);
             for command in &commands[replayed..] {
-                drop(driven.apply(command.clone()));
+                drop(store.apply(command.clone()));
             }
             assert_eq!(
-                driven.reader().hash().unwrap(),
+                store.reader().hash().unwrap(),
                 expected,
                 "crash at {crash_at}, replay from {replayed}"
             );
-            assert_eq!(driven.store.digest(), undisturbed.store.digest());
+            assert_eq!(store.inner.digest(), undisturbed.inner.digest());
         }
     }
 }
@@ -395,59 +397,59 @@ fn log_replay_restores_state_after_any_crash() {
 /// caller may be waiting for that cleanup.
 #[test]
 fn compaction_during_cleanup_is_also_cleaned_up() {
-    let mut driven = TestStore::in_memory();
+    let mut store = TestStore::in_memory();
     for write in 0..4_000 {
         let key = format!("key{}", write % 1_000);
-        driven.apply(put(&key, "x")).unwrap();
+        store.apply(put(&key, "x")).unwrap();
     }
-    driven.apply(compact(3_000)).unwrap();
-    let is_more = maintenance::round(driven.store.shared()).unwrap();
+    store.apply(compact(3_000)).unwrap();
+    let is_more = maintenance::round(store.inner.shared()).unwrap();
     assert!(is_more, "cleanup should take several steps");
-    driven.apply(compact(3_500)).unwrap();
-    driven.store.flush().unwrap();
-    assert_eq!(driven.reader().cleaned(), 3_500);
+    store.apply(compact(3_500)).unwrap();
+    store.inner.flush().unwrap();
+    assert_eq!(store.reader().cleaned(), 3_500);
 }
 
 #[test]
 fn compaction_cleanup_resumes_after_a_crash() {
-    let folder = TempDir::new().unwrap();
-    let mut driven =
-        TestStore::new(Store::without_thread(Disk::open(&store_file(&folder)).unwrap()).unwrap());
+    let dir = TempDir::new().unwrap();
+    let mut store =
+        TestStore::new(Store::without_thread(Disk::open(&store_file(&dir)).unwrap()).unwrap());
     for n in 0..50 {
-        driven.apply(put("same", &n.to_string())).unwrap();
+        store.apply(put("same", &n.to_string())).unwrap();
     }
-    driven.apply(Kind::DeleteRange(delete("same", ""))).unwrap();
-    driven.apply(put("other", "x")).unwrap();
-    driven.store.flush().unwrap();
-    driven.apply(compact(53)).unwrap();
-    assert_eq!(driven.apply(compact(53)), Err(Rejection::Compacted));
-    assert_eq!(driven.apply(compact(54)), Err(Rejection::FutureRevision));
-    maintenance::flush(driven.store.shared()).unwrap();
-    drop(driven);
+    store.apply(Kind::DeleteRange(delete("same", ""))).unwrap();
+    store.apply(put("other", "x")).unwrap();
+    store.inner.flush().unwrap();
+    store.apply(compact(53)).unwrap();
+    assert_eq!(store.apply(compact(53)), Err(Rejection::Compacted));
+    assert_eq!(store.apply(compact(54)), Err(Rejection::FutureRevision));
+    maintenance::flush(store.inner.shared()).unwrap();
+    drop(store);
 
-    let driven =
-        TestStore::new(Store::without_thread(Disk::open(&store_file(&folder)).unwrap()).unwrap());
-    let reader = driven.reader();
+    let store =
+        TestStore::new(Store::without_thread(Disk::open(&store_file(&dir)).unwrap()).unwrap());
+    let reader = store.reader();
     assert_eq!(contents(&reader, 52), Err(Rejection::Compacted));
     let before = reader.bytes();
     let hash = reader.hash().unwrap();
-    driven.store.flush().unwrap();
+    store.inner.flush().unwrap();
     assert_eq!(reader.cleaned(), 53);
     assert!(reader.bytes() < before / 20);
     assert_eq!(reader.hash().unwrap(), hash);
-    let view = driven.store.shared().disk.view().unwrap();
-    let left: Vec<Bytes> = view
+    let view = store.inner.shared().disk.view().unwrap();
+    let remaining: Vec<Bytes> = view
         .records()
         .unwrap()
         .map(|record| record.unwrap().1.key)
         .collect();
-    assert_eq!(left, [Bytes::from_static(b"other")]);
+    assert_eq!(remaining, [Bytes::from_static(b"other")]);
 }
 
-fn snapshot_of(driven: &TestStore) -> Vec<u8> {
+fn snapshot_of(store: &TestStore) -> Vec<u8> {
     let mut bytes = Vec::new();
-    driven
-        .store
+    store
+        .inner
         .snapshot()
         .unwrap()
         .write_to(&mut bytes)
@@ -457,25 +459,25 @@ fn snapshot_of(driven: &TestStore) -> Vec<u8> {
 
 #[test]
 fn member_attributes_survive_restart_and_snapshot() {
-    let said = MemberAttributes {
+    let attributes = MemberAttributes {
         id: 7,
         name: "seven".into(),
         client_urls: vec!["http://h:1".into()],
         ..MemberAttributes::default()
     };
-    let folder = TempDir::new().unwrap();
-    let mut driven =
-        TestStore::new(Store::without_thread(Disk::open(&store_file(&folder)).unwrap()).unwrap());
-    let revision = driven.store.reader().revision();
-    let answer = driven.apply(Kind::Attributes(said.clone()));
-    assert_eq!(answer, Ok(CommandResponse::Attributes));
-    assert_eq!(driven.store.reader().revision(), revision);
-    let expected: Attributes = [(7, said)].into();
-    let bytes = snapshot_of(&driven);
-    driven.store.flush().unwrap();
-    drop(driven);
-    let again = Store::without_thread(Disk::open(&store_file(&folder)).unwrap()).unwrap();
-    assert_eq!(*again.reader().attributes(), expected);
+    let dir = TempDir::new().unwrap();
+    let mut store =
+        TestStore::new(Store::without_thread(Disk::open(&store_file(&dir)).unwrap()).unwrap());
+    let revision = store.inner.reader().revision();
+    let response = store.apply(Kind::Attributes(attributes.clone()));
+    assert_eq!(response, Ok(CommandResponse::Attributes));
+    assert_eq!(store.inner.reader().revision(), revision);
+    let expected: Attributes = [(7, attributes)].into();
+    let bytes = snapshot_of(&store);
+    store.inner.flush().unwrap();
+    drop(store);
+    let reopened = Store::without_thread(Disk::open(&store_file(&dir)).unwrap()).unwrap();
+    assert_eq!(*reopened.reader().attributes(), expected);
     let mut other = Store::in_memory().unwrap();
     other.restore(&mut &bytes[..]).unwrap();
     other
@@ -487,22 +489,22 @@ fn member_attributes_survive_restart_and_snapshot() {
 #[test]
 fn snapshot_is_consistent_under_concurrent_writes() {
     for flush_before in [false, true] {
-        let mut driven = TestStore::in_memory();
-        driven.apply(put("a", "1")).unwrap();
+        let mut store = TestStore::in_memory();
+        store.apply(put("a", "1")).unwrap();
         if flush_before {
-            driven.store.flush().unwrap();
+            store.inner.flush().unwrap();
         }
-        driven.apply(put("b", "1")).unwrap();
-        let hash = driven.reader().hash().unwrap();
-        let mut view = driven.store.snapshot().unwrap();
-        driven.apply(put("a", "2")).unwrap();
-        driven.store.flush().unwrap();
+        store.apply(put("b", "1")).unwrap();
+        let hash = store.reader().hash().unwrap();
+        let mut view = store.inner.snapshot().unwrap();
+        store.apply(put("a", "2")).unwrap();
+        store.inner.flush().unwrap();
         let mut bytes = Vec::new();
         view.write_to(&mut bytes).unwrap();
 
         let mut other = TestStore::in_memory();
         other.apply(put("z", "gone after the restore")).unwrap();
-        other.store.restore(&mut &bytes[..]).unwrap();
+        other.inner.restore(&mut &bytes[..]).unwrap();
         other.commit();
         assert_eq!(other.reader().hash().unwrap(), hash);
         assert_eq!(
@@ -510,7 +512,7 @@ fn snapshot_is_consistent_under_concurrent_writes() {
             Ok(pairs(&[("a", "1"), ("b", "1")]))
         );
         other.apply(put("a", "2")).unwrap();
-        assert_eq!(other.store.digest(), driven.store.digest());
+        assert_eq!(other.inner.digest(), store.inner.digest());
     }
 }
 
@@ -520,26 +522,26 @@ fn reads_continue_while_a_snapshot_is_synced() {
     source.apply(put("new", "1")).unwrap();
     let snapshot = snapshot_of(&source);
     let file = corruption::File::default();
-    let mut driven = TestStore::new(corruption::open(&file).unwrap());
-    driven.apply(put("old", "1")).unwrap();
-    driven.store.flush().unwrap();
-    let reader = driven.reader();
-    driven.store.restore(&mut &snapshot[..]).unwrap();
-    let held = file.flush.lock();
+    let mut store = TestStore::new(corruption::open(&file).unwrap());
+    store.apply(put("old", "1")).unwrap();
+    store.inner.flush().unwrap();
+    let reader = store.reader();
+    store.inner.restore(&mut &snapshot[..]).unwrap();
+    let flush_guard = file.flush.lock();
     let flushes = file.flushes();
-    let restored = thread::spawn(move || driven.commit());
+    let restored = thread::spawn(move || store.commit());
     while file.flushes() == flushes {
         thread::yield_now();
     }
-    let (answer, answered) = channel();
+    let (response, receiver) = channel();
     let during = reader.clone();
-    thread::spawn(move || answer.send(contents(&during, 0)));
-    let read = answered.recv_timeout(Duration::from_secs(20));
+    thread::spawn(move || response.send(contents(&during, 0)));
+    let read = receiver.recv_timeout(Duration::from_secs(20));
     assert_eq!(
         read.expect("read should not block"),
         Ok(pairs(&[("old", "1")]))
     );
-    drop(held);
+    drop(flush_guard);
     restored.join().unwrap();
     assert_eq!(contents(&reader, 0), Ok(pairs(&[("new", "1")])));
 }
@@ -554,75 +556,75 @@ fn crash_during_restore_keeps_the_old_state() {
     }
     let bytes = snapshot_of(&source);
     let open = || TestStore::new(corruption::open(&file).unwrap());
-    let mut driven = open();
-    driven.apply(put("old", "1")).unwrap();
-    driven.store.flush().unwrap();
-    let hash = driven.reader().hash().unwrap();
-    drop(driven);
+    let mut store = open();
+    store.apply(put("old", "1")).unwrap();
+    store.inner.flush().unwrap();
+    let hash = store.reader().hash().unwrap();
+    drop(store);
     for cut in 0..bytes.len() {
-        let mut driven = open();
+        let mut store = open();
         assert!(
-            driven.store.restore(&mut &bytes[..cut]).is_err(),
+            store.inner.restore(&mut &bytes[..cut]).is_err(),
             "truncated at {cut}"
         );
-        assert_eq!(driven.reader().hash().unwrap(), hash);
+        assert_eq!(store.reader().hash().unwrap(), hash);
         if cut % 64 == 0 {
             let mut flipped = bytes.clone();
             flipped[cut] ^= 1;
             assert!(
-                driven.store.restore(&mut &flipped[..]).is_err(),
+                store.inner.restore(&mut &flipped[..]).is_err(),
                 "flipped at {cut}"
             );
         }
     }
-    let mut driven = open();
-    driven.store.restore(&mut &bytes[..]).unwrap();
-    drop(driven);
-    let mut driven = open();
+    let mut store = open();
+    store.inner.restore(&mut &bytes[..]).unwrap();
+    drop(store);
+    let mut store = open();
     assert_eq!(
-        driven.reader().hash().unwrap(),
+        store.reader().hash().unwrap(),
         hash,
         "uncommitted restore should have no effect"
     );
-    driven.store.restore(&mut &bytes[..]).unwrap();
-    driven.index = 77;
-    driven.commit();
-    drop(driven);
-    let driven = open();
+    store.inner.restore(&mut &bytes[..]).unwrap();
+    store.index = 77;
+    store.commit();
+    drop(store);
+    let store = open();
     assert_eq!(
-        driven.reader().hash().unwrap(),
+        store.reader().hash().unwrap(),
         source.reader().hash().unwrap()
     );
-    assert_eq!(driven.store.last_persisted().0, LogId::new(77, 1));
+    assert_eq!(store.inner.last_persisted().0, LogId::new(77, 1));
 }
 
 #[test]
 fn store_in_use_cannot_be_opened() {
-    let folder = TempDir::new().unwrap();
-    let _store = Store::open(&store_file(&folder)).unwrap();
-    let error = Store::open(&store_file(&folder)).map(drop).unwrap_err();
+    let dir = TempDir::new().unwrap();
+    let _store = Store::open(&store_file(&dir)).unwrap();
+    let error = Store::open(&store_file(&dir)).map(drop).unwrap_err();
     assert!(matches!(error, StoreError::InUse { .. }), "{error}");
 }
 
 #[test]
 fn maintenance_thread_flushes_on_shutdown() {
-    let folder = TempDir::new().unwrap();
-    let mut driven = TestStore::new(Store::open(&store_file(&folder)).unwrap());
-    driven.apply(put("a", "1")).unwrap();
-    drop(driven);
-    let driven = TestStore::new(Store::open(&store_file(&folder)).unwrap());
-    assert_eq!(contents(&driven.reader(), 0), Ok(pairs(&[("a", "1")])));
-    assert_eq!(driven.index, 1);
+    let dir = TempDir::new().unwrap();
+    let mut store = TestStore::new(Store::open(&store_file(&dir)).unwrap());
+    store.apply(put("a", "1")).unwrap();
+    drop(store);
+    let store = TestStore::new(Store::open(&store_file(&dir)).unwrap());
+    assert_eq!(contents(&store.reader(), 0), Ok(pairs(&[("a", "1")])));
+    assert_eq!(store.index, 1);
 }
 
 #[test]
 fn unknown_command_stops_the_replica() {
-    let mut driven = TestStore::in_memory();
+    let mut store = TestStore::in_memory();
     let garbage = Bytes::from_static(&[0xff; 3]);
-    let answer = driven.store.execute(LogId::new(1, 1), 0, &garbage);
-    assert_eq!(answer.map(drop), Err(Rejection::Corrupt));
-    let error: io::Error = driven
-        .store
+    let response = store.inner.execute(LogId::new(1, 1), 0, &garbage);
+    assert_eq!(response.map(drop), Err(Rejection::Corrupt));
+    let error: io::Error = store
+        .inner
         .commit(LogId::new(1, 1), &LibraryState::default())
         .unwrap_err();
     assert!(error.to_string().contains("1@1"), "{error}");
@@ -631,21 +633,21 @@ fn unknown_command_stops_the_replica() {
 /// Long scans must not overlap, because a write has to wait for all index scans in progress.
 #[test]
 fn long_scans_run_one_at_a_time() {
-    let mut driven = TestStore::in_memory();
+    let mut store = TestStore::in_memory();
     for number in 0..scans::LONG_READ_KEYS {
         let put = put(&format!("many/{number}"), "value");
-        driven.apply(put).expect("put should succeed");
+        store.apply(put).expect("put should succeed");
     }
-    let shared = &driven.store.reader.shared;
+    let shared = &store.inner.reader.shared;
     let range = |end| KeyRange { key: b"many/", end };
-    let long = shared.turn(&[range(b"many0")]);
+    let long = shared.scan_permit(&[range(b"many0")]);
     assert!(long.is_some());
     assert!(
         shared.long_scans.not_before.is_locked(),
         "other long scans should wait"
     );
     assert!(
-        shared.turn(&[range(b"many/1")]).is_none(),
+        shared.scan_permit(&[range(b"many/1")]).is_none(),
         "a short scan should not wait"
     );
 }
@@ -672,17 +674,17 @@ fn txn_ranges_include_compares_and_nested_txns() {
 /// reads need them.
 #[tokio::test]
 async fn waiting_for_compaction_uses_no_thread() {
-    let folder = TempDir::new().unwrap();
-    let mut driven = TestStore::new(Store::open(&store_file(&folder)).unwrap());
-    let reader = driven.reader();
+    let dir = TempDir::new().unwrap();
+    let mut store = TestStore::new(Store::open(&store_file(&dir)).unwrap());
+    let reader = store.reader();
     let mut waiting = tokio::task::JoinSet::new();
     for _ in 0..1000 {
         let reader = reader.clone();
         waiting.spawn(async move { reader.wait_cleaned(2).await });
     }
     tokio::task::yield_now().await;
-    driven.apply(put("a", "old")).unwrap();
-    driven.apply(put("a", "new")).unwrap();
-    driven.apply(compact(2)).unwrap();
+    store.apply(put("a", "old")).unwrap();
+    store.apply(put("a", "new")).unwrap();
+    store.apply(compact(2)).unwrap();
     assert!(waiting.join_all().await.iter().all(|done| *done));
 }

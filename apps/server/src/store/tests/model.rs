@@ -48,20 +48,20 @@ fn random_key(rng: &mut Rng) -> String {
     format!("k{}", rng.u8(..12))
 }
 
-fn step(driven: &mut TestStore, model: &mut Model, rng: &mut Rng) {
+fn step(store: &mut TestStore, model: &mut Model, rng: &mut Rng) {
     let (mut contents, revision) = model.newest();
     match rng.u64(..10) {
         0..5 => {
             let key = random_key(rng);
             let value = format!("v{revision}");
-            driven.apply(put(&key, &value)).unwrap();
+            store.apply(put(&key, &value)).unwrap();
             model.put(&mut contents, &key, &value, revision);
             model.history.push(contents);
         }
         5 | 6 => {
             let from = random_key(rng);
             let to = random_key(rng);
-            driven.apply(Kind::DeleteRange(delete(&from, &to))).unwrap();
+            store.apply(Kind::DeleteRange(delete(&from, &to))).unwrap();
             let before = contents.len();
             contents.retain(|key, _| *key < from || *key >= to);
             if contents.len() < before {
@@ -70,10 +70,10 @@ fn step(driven: &mut TestStore, model: &mut Model, rng: &mut Rng) {
         }
         7 => {
             let keys = [random_key(rng), format!("other{}", rng.u64(..3))];
-            let gone = format!("third{}", rng.u64(..2));
+            let deleted = format!("third{}", rng.u64(..2));
             let mut success = Vec::new();
-            success.push(op(Request::RequestDeleteRange(delete(&gone, ""))));
-            contents.remove(&gone);
+            success.push(op(Request::RequestDeleteRange(delete(&deleted, ""))));
+            contents.remove(&deleted);
             for key in &keys {
                 success.push(op(Request::RequestPut(put_request(key, "txn"))));
                 model.put(&mut contents, key, "txn", revision);
@@ -82,12 +82,12 @@ fn step(driven: &mut TestStore, model: &mut Model, rng: &mut Rng) {
                 success,
                 ..TxnRequest::default()
             };
-            driven.apply(Kind::Txn(txn)).unwrap();
+            store.apply(Kind::Txn(txn)).unwrap();
             model.history.push(contents);
         }
         8 => {
             let at = rng.i64(0..revision + 2);
-            let answer = driven.apply(compact(at)).map(drop);
+            let response = store.apply(compact(at)).map(drop);
             let expected = if at <= model.compacted {
                 Err(Rejection::Compacted)
             } else if at > revision - 1 {
@@ -96,13 +96,13 @@ fn step(driven: &mut TestStore, model: &mut Model, rng: &mut Rng) {
                 model.compacted = at;
                 Ok(())
             };
-            assert_eq!(answer, expected);
+            assert_eq!(response, expected);
         }
-        _ => driven.store.flush().unwrap(),
+        _ => store.inner.flush().unwrap(),
     }
 }
 
-fn check(driven: &TestStore, model: &Model, rng: &mut Rng) {
+fn check(store: &TestStore, model: &Model, rng: &mut Rng) {
     let newest = model.history.len() as i64 - 1;
     let revision = rng.i64(0..newest + 2);
     let sort_target = rng.i32(0..5);
@@ -117,13 +117,13 @@ fn check(driven: &TestStore, model: &Model, rng: &mut Rng) {
         min_mod_revision,
         ..all()
     };
-    let answer = driven.reader().range(&request).map(|(page, _)| page);
+    let response = store.reader().range(&request).map(|(page, _)| page);
     let at = if revision == 0 { newest } else { revision };
     if at > newest {
-        return assert_eq!(answer, Err(Rejection::FutureRevision));
+        return assert_eq!(response, Err(Rejection::FutureRevision));
     }
     if at < model.compacted {
-        return assert_eq!(answer, Err(Rejection::Compacted));
+        return assert_eq!(response, Err(Rejection::Compacted));
     }
     let contents = &model.history[at as usize];
     let mut kvs: Vec<KeyValue> = contents.values().cloned().collect();
@@ -141,14 +141,14 @@ fn check(driven: &TestStore, model: &Model, rng: &mut Rng) {
         SortTarget::Value => kvs.sort_by_key(|kv| kv.value.clone()),
         _ => {}
     }
-    let page = answer.unwrap();
+    let page = response.unwrap();
     assert_eq!(page.count, contents.len() as i64);
-    let wanted = if limit == 0 {
+    let expected_count = if limit == 0 {
         kvs.len()
     } else {
         kvs.len().min(limit as usize)
     };
-    assert_eq!(page.more, wanted < kvs.len());
+    assert_eq!(page.more, expected_count < kvs.len());
     if sort_order == SortOrder::Descend as i32 {
         // Ties may be ordered differently than in the model, so compare the keys as sets. The
         // comparison is possible only if the limit excluded no keys.
@@ -160,7 +160,7 @@ fn check(driven: &TestStore, model: &Model, rng: &mut Rng) {
             assert_eq!(by_key(page.kvs), by_key(kvs));
         }
     } else {
-        assert_eq!(page.kvs, kvs[..wanted]);
+        assert_eq!(page.kvs, kvs[..expected_count]);
     }
 }
 
@@ -168,23 +168,23 @@ fn check(driven: &TestStore, model: &Model, rng: &mut Rng) {
 fn random_operations_agree_with_the_model() {
     for seed in 1..=60_u64 {
         let mut rng = Rng::with_seed(seed);
-        let mut driven = TestStore::in_memory();
+        let mut store = TestStore::in_memory();
         let mut model = Model {
             history: vec![BTreeMap::new(), BTreeMap::new()],
             compacted: -1,
         };
         println!("seed {seed}");
         for _ in 0..150 {
-            step(&mut driven, &mut model, &mut rng);
-            check(&driven, &model, &mut rng);
+            step(&mut store, &mut model, &mut rng);
+            check(&store, &model, &mut rng);
         }
-        let bytes = snapshot_of(&driven);
+        let bytes = snapshot_of(&store);
         let mut restored = TestStore::in_memory();
-        restored.store.restore(&mut &bytes[..]).unwrap();
+        restored.inner.restore(&mut &bytes[..]).unwrap();
         restored.commit();
         assert_eq!(
             restored.reader().hash().unwrap(),
-            driven.reader().hash().unwrap()
+            store.reader().hash().unwrap()
         );
     }
 }

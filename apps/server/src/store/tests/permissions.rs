@@ -30,7 +30,7 @@ fn grant(user: &str, role: &str) -> Kind {
 
 /// Returns a store with a root user and a user `ann` who may read the key `a`.
 fn managed(store: Store) -> TestStore {
-    let mut driven = TestStore::new(store);
+    let mut store = TestStore::new(store);
     let permission = Permission {
         key: "a".into(),
         ..Permission::default()
@@ -47,9 +47,9 @@ fn managed(store: Store) -> TestStore {
         grant("ann", "r"),
         Kind::EnableAuth(EnableAuth {}),
     ] {
-        driven.apply(command).unwrap();
+        store.apply(command).unwrap();
     }
-    driven
+    store
 }
 
 fn check(store: &Store, expected: &Auth) {
@@ -73,48 +73,48 @@ fn check(store: &Store, expected: &Auth) {
 
 #[test]
 fn users_and_roles_survive_a_restart() {
-    let folder = TempDir::new().unwrap();
-    let open = || Store::without_thread(Disk::open(&store_file(&folder)).unwrap()).unwrap();
-    let driven = managed(open());
-    let auth = driven.reader().auth();
-    driven.store.flush().unwrap();
-    drop(driven);
+    let dir = TempDir::new().unwrap();
+    let open = || Store::without_thread(Disk::open(&store_file(&dir)).unwrap()).unwrap();
+    let store = managed(open());
+    let auth = store.reader().auth();
+    store.inner.flush().unwrap();
+    drop(store);
     check(&open(), &auth);
 }
 
 #[test]
 fn auth_survives_snapshot_backup_and_revision_bump() {
-    let driven = managed(Store::in_memory().unwrap());
-    let auth = driven.reader().auth();
+    let store = managed(Store::in_memory().unwrap());
+    let auth = store.reader().auth();
     let mut backup = Vec::new();
-    let mut view = driven.reader().view().unwrap();
+    let mut view = store.reader().view().unwrap();
     view.write_to(&mut backup).unwrap();
-    for bytes in [snapshot_of(&driven), backup] {
+    for bytes in [snapshot_of(&store), backup] {
         let mut restored = TestStore::in_memory();
-        restored.store.restore(&mut &bytes[..]).unwrap();
+        restored.inner.restore(&mut &bytes[..]).unwrap();
         restored.commit();
-        check(&restored.store, &auth);
-        assert_eq!(restored.store.digest(), driven.store.digest());
+        check(&restored.inner, &auth);
+        assert_eq!(restored.inner.digest(), store.inner.digest());
         let raise = Kind::RaiseRevision(RaiseRevision { by: 1000 });
         restored.apply(raise).unwrap();
         let mut without_tokens = Auth::clone(&auth);
         without_tokens.invalidate_tokens();
-        check(&restored.store, &without_tokens);
+        check(&restored.inner, &without_tokens);
     }
 }
 
 #[test]
 fn digest_depends_on_auth_state() {
     let digest = |commands: &[Kind]| {
-        let mut driven = managed(Store::in_memory().unwrap());
+        let mut store = managed(Store::in_memory().unwrap());
         let root = Caller {
             user: "root".into(),
-            auth_revision: driven.reader().auth().revision,
+            auth_revision: store.reader().auth().revision,
         };
         for command in commands {
-            driven.apply_for(&root, command.clone()).unwrap();
+            store.apply_for(&root, command.clone()).unwrap();
         }
-        driven.store.digest()
+        store.inner.digest()
     };
     let digests = [
         digest(&[]),
@@ -132,23 +132,23 @@ fn digest_depends_on_auth_state() {
 /// revocation.
 #[test]
 fn permissions_are_checked_at_apply_time() {
-    let mut driven = managed(Store::in_memory().unwrap());
+    let mut store = managed(Store::in_memory().unwrap());
     let root = Caller {
         user: "root".into(),
-        auth_revision: driven.reader().auth().revision,
+        auth_revision: store.reader().auth().revision,
     };
     assert_eq!(
-        driven.apply(put("a", "1")),
+        store.apply(put("a", "1")),
         Err(AuthRejection::NoUser.into()),
         "anonymous write should be rejected"
     );
-    assert!(driven.apply_for(&root, put("a", "1")).is_ok());
-    driven.apply_for(&root, add_user("eve")).unwrap();
+    assert!(store.apply_for(&root, put("a", "1")).is_ok());
+    store.apply_for(&root, add_user("eve")).unwrap();
     assert_eq!(
-        driven.apply_for(&root, put("a", "2")),
+        store.apply_for(&root, put("a", "2")),
         Err(AuthRejection::OldRevision.into())
     );
-    assert_eq!(driven.reader().revision(), 2);
+    assert_eq!(store.reader().revision(), 2);
 }
 
 fn thread_cpu_time() -> Duration {
@@ -160,17 +160,17 @@ fn thread_cpu_time() -> Duration {
 #[test]
 fn write_to_a_lease_with_many_keys_is_fast() {
     const KEYS: u32 = 20_000;
-    let mut driven = TestStore::in_memory();
+    let mut store = TestStore::in_memory();
     let lease = LeaseGrantRequest { id: 7, ttl: 60 };
-    driven.apply(Kind::LeaseGrant(lease)).unwrap();
-    let bound = |key: String| {
+    store.apply(Kind::LeaseGrant(lease)).unwrap();
+    let leased_put = |key: String| {
         Kind::Put(PutRequest {
             lease: 7,
             ..put_request(&key, "bound")
         })
     };
     for number in 0..KEYS {
-        driven.apply(bound(format!("k/{number}"))).unwrap();
+        store.apply(leased_put(format!("k/{number}"))).unwrap();
     }
     let permit = |key: &'static str, range_end: &'static str| {
         Kind::GrantPermission(AuthRoleGrantPermissionRequest {
@@ -193,27 +193,27 @@ fn write_to_a_lease_with_many_keys_is_fast() {
         grant("ann", "r"),
         Kind::EnableAuth(EnableAuth {}),
     ] {
-        driven.apply(command).unwrap();
+        store.apply(command).unwrap();
     }
     let caller = |name: &str| Caller {
         user: name.into(),
-        auth_revision: driven.reader().auth().revision,
+        auth_revision: store.reader().auth().revision,
     };
     let ann = caller("ann");
     let root = caller("root");
     let [unchecked, checked] = [&root, &ann].map(|caller| {
         let started_at = thread_cpu_time();
         for number in 0..1000 {
-            let again = bound(format!("k/{number}"));
-            driven.apply_for(caller, again).unwrap();
+            let reopened = leased_put(format!("k/{number}"));
+            store.apply_for(caller, reopened).unwrap();
         }
         thread_cpu_time() - started_at
     });
     assert!(checked < 20 * unchecked, "{checked:?} and {unchecked:?}");
 
-    driven.apply_for(&root, bound("other".into())).unwrap();
+    store.apply_for(&root, leased_put("other".into())).unwrap();
     let denied = Err(AuthRejection::Denied.into());
-    assert_eq!(driven.apply_for(&ann, bound("k/1".into())), denied);
+    assert_eq!(store.apply_for(&ann, leased_put("k/1".into())), denied);
 }
 
 /// A replica stops if its digest differs, so a change of this value would break rolling upgrades.
@@ -234,5 +234,5 @@ fn digest_is_stable() {
     ] {
         store.apply_for(&root, command).unwrap();
     }
-    assert_eq!(store.store.digest(), Some(1_674_190_192));
+    assert_eq!(store.inner.digest(), Some(1_674_190_192));
 }

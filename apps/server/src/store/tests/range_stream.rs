@@ -9,17 +9,17 @@ const KEYS: usize = 100;
 const VALUE_BYTES: usize = 20_000;
 
 fn filled() -> TestStore {
-    let mut driven = TestStore::in_memory();
+    let mut store = TestStore::in_memory();
     for number in 0..KEYS {
         let value = "x".repeat(VALUE_BYTES);
-        driven
+        store
             .apply(put(&format!("key{number:02}"), &value))
             .unwrap();
     }
-    driven
+    store
 }
 
-fn begin(reader: &Reader, request: RangeRequest) -> RangeStream {
+fn open_stream(reader: &Reader, request: RangeRequest) -> RangeStream {
     let stream = reader.range_stream(&Caller::default(), request);
     stream.unwrap()
 }
@@ -41,8 +41,8 @@ fn merged(mut stream: RangeStream) -> (RangeResponse, usize) {
 
 #[test]
 fn merged_chunks_equal_the_whole_range() {
-    let driven = filled();
-    let reader = driven.reader();
+    let store = filled();
+    let reader = store.reader();
     let cases = [
         (all(), 8),
         (RangeRequest { limit: 1, ..all() }, 1),
@@ -92,25 +92,23 @@ fn merged_chunks_equal_the_whole_range() {
         ),
     ];
     for (request, expected) in cases {
-        let (whole, revision) = reader.range(&request).unwrap();
-        let (all, chunks) = merged(begin(&reader, request.clone()));
-        assert!(all == whole.response(revision), "{request:?}");
+        let (full, revision) = reader.range(&request).unwrap();
+        let (all, chunks) = merged(open_stream(&reader, request.clone()));
+        assert!(all == full.response(revision), "{request:?}");
         assert_eq!(chunks, expected, "{request:?}");
     }
 }
 
 #[test]
 fn stream_ignores_later_writes_and_fails_after_compaction() {
-    let mut driven = filled();
-    let reader = driven.reader();
-    let [mut one, mut other] = [(); 2].map(|()| begin(&reader, all()));
+    let mut store = filled();
+    let reader = store.reader();
+    let [mut one, mut other] = [(); 2].map(|()| open_stream(&reader, all()));
     one.next().unwrap();
     other.next().unwrap();
-    driven.apply(put("key98", "new")).unwrap();
-    driven.apply(put("key99+", "new")).unwrap();
-    driven
-        .apply(Kind::DeleteRange(delete("key99", "")))
-        .unwrap();
+    store.apply(put("key98", "new")).unwrap();
+    store.apply(put("key99+", "new")).unwrap();
+    store.apply(Kind::DeleteRange(delete("key99", ""))).unwrap();
     let (rest, _) = merged(one);
     assert_eq!(rest.count, KEYS as i64);
     assert_eq!(rest.header.unwrap().revision, 1 + KEYS as i64);
@@ -119,6 +117,6 @@ fn stream_ignores_later_writes_and_fails_after_compaction() {
         (&last.key[..], last.value.len()),
         (&b"key99"[..], VALUE_BYTES)
     );
-    driven.apply(compact(reader.revision())).unwrap();
+    store.apply(compact(reader.revision())).unwrap();
     assert_eq!(other.next(), Err(Rejection::Compacted));
 }

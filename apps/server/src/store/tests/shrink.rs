@@ -11,22 +11,22 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Writes `count` one-megabyte values followed by small ones, then deletes the large values and
 /// compacts.
-fn fill_and_delete(driven: &mut TestStore, count: usize) {
+fn fill_and_delete(store: &mut TestStore, count: usize) {
     let large = "x".repeat(1_000_000);
     let small = "x".repeat(150_000);
     for n in 0..count {
-        driven.apply(put(&format!("large{n}"), &large)).unwrap();
+        store.apply(put(&format!("large{n}"), &large)).unwrap();
     }
     // The small values do not fit in the gaps between the large values, so some small values are
     // stored at the end of the file, which prevents redb from truncating it.
-    driven.store.flush().unwrap();
+    store.inner.flush().unwrap();
     for n in 0..SMALL {
-        driven.apply(put(&format!("small{n}"), &small)).unwrap();
+        store.apply(put(&format!("small{n}"), &small)).unwrap();
     }
-    driven.store.flush().unwrap();
+    store.inner.flush().unwrap();
     let deleted = Kind::DeleteRange(delete("large", "largf"));
-    driven.apply(deleted).unwrap();
-    driven.apply(compact(driven.reader().revision())).unwrap();
+    store.apply(deleted).unwrap();
+    store.apply(compact(store.reader().revision())).unwrap();
 }
 
 fn bytes(path: &Path) -> u64 {
@@ -35,16 +35,16 @@ fn bytes(path: &Path) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn defragmentation_does_not_block_views_or_writes() {
-    let folder = TempDir::new().unwrap();
+    let dir = TempDir::new().unwrap();
     // Simulate a partial copy left by a crash.
-    let left = store_file(&folder).with_extension("smaller");
-    std::fs::write(&left, "not a store").unwrap();
-    let mut driven = TestStore::new(Store::open(&store_file(&folder)).unwrap());
-    fill_and_delete(&mut driven, 30);
-    let mut view = driven.store.snapshot().unwrap();
-    let reader = driven.reader();
+    let remaining = store_file(&dir).with_extension("smaller");
+    std::fs::write(&remaining, "not a store").unwrap();
+    let mut store = TestStore::new(Store::open(&store_file(&dir)).unwrap());
+    fill_and_delete(&mut store, 30);
+    let mut view = store.inner.snapshot().unwrap();
+    let reader = store.reader();
     assert!(reader.wait_cleaned(reader.compacted()).await);
-    let before = bytes(&store_file(&folder));
+    let before = bytes(&store_file(&dir));
     let hash = reader.hash();
     assert!(before > 20 * MIB, "{before}");
 
@@ -52,8 +52,8 @@ async fn defragmentation_does_not_block_views_or_writes() {
     let started_at = Instant::now();
     while !shrinking.is_finished() {
         assert!(started_at.elapsed() < TIMEOUT);
-        driven.apply(put("meanwhile", "x")).unwrap();
-        let count = driven.reader().range(&all()).unwrap().0.count;
+        store.apply(put("meanwhile", "x")).unwrap();
+        let count = store.reader().range(&all()).unwrap().0.count;
         assert_eq!(count as usize, SMALL + 1);
     }
     shrinking
@@ -61,34 +61,34 @@ async fn defragmentation_does_not_block_views_or_writes() {
         .unwrap()
         .expect("store should be open")
         .unwrap();
-    let after = bytes(&store_file(&folder));
+    let after = bytes(&store_file(&dir));
     assert!(after < 10 * MIB, "{after} of {before}");
-    assert!(!left.exists());
+    assert!(!remaining.exists());
     // The view still reads from the old file.
     view.write_to(&mut io::sink()).unwrap();
 
-    let newest = driven.reader().hash();
+    let newest = store.reader().hash();
     assert_ne!(newest, hash);
-    drop((view, driven));
-    let driven = TestStore::new(Store::open(&store_file(&folder)).unwrap());
-    assert_eq!(driven.reader().hash(), newest);
+    drop((view, store));
+    let store = TestStore::new(Store::open(&store_file(&dir)).unwrap());
+    assert_eq!(store.reader().hash(), newest);
 }
 
 #[test]
 fn nearly_empty_file_is_defragmented_automatically() {
-    let folder = TempDir::new().unwrap();
-    let mut driven = TestStore::new(Store::open(&store_file(&folder)).unwrap());
-    fill_and_delete(&mut driven, 100);
+    let dir = TempDir::new().unwrap();
+    let mut store = TestStore::new(Store::open(&store_file(&dir)).unwrap());
+    fill_and_delete(&mut store, 100);
     let started_at = Instant::now();
-    while bytes(&store_file(&folder)) > 10 * MIB {
+    while bytes(&store_file(&dir)) > 10 * MIB {
         assert!(
             started_at.elapsed() < TIMEOUT,
             "{}",
-            bytes(&store_file(&folder))
+            bytes(&store_file(&dir))
         );
         std::thread::sleep(Duration::from_millis(20));
     }
-    let count = driven.reader().range(&all()).unwrap().0.count;
+    let count = store.reader().range(&all()).unwrap().0.count;
     assert_eq!(count as usize, SMALL);
 }
 
@@ -99,31 +99,31 @@ fn snapshot_installed_during_copy_restarts_it() {
     let mut source = TestStore::in_memory();
     source.apply(put("new", "1")).unwrap();
     let snapshot = snapshot_of(&source);
-    let folder = TempDir::new().unwrap();
-    let disk = Disk::open(&store_file(&folder)).unwrap();
-    let mut driven = TestStore::new(Store::without_thread(disk).unwrap());
+    let dir = TempDir::new().unwrap();
+    let disk = Disk::open(&store_file(&dir)).unwrap();
+    let mut store = TestStore::new(Store::without_thread(disk).unwrap());
     let value = "x".repeat(1_000_000);
     for n in 0..10 {
-        driven.apply(put(&format!("old{n}"), &value)).unwrap();
+        store.apply(put(&format!("old{n}"), &value)).unwrap();
     }
-    driven.store.flush().unwrap();
+    store.inner.flush().unwrap();
 
-    let mut shrinking = Defragmenter::new(driven.store.shared());
-    let (answer, mut answered) = oneshot::channel();
-    shrinking.waiting.push(answer);
-    assert!(shrinking.step(driven.store.shared()));
-    assert!(shrinking.is_under_way());
-    driven.store.restore(&mut &snapshot[..]).unwrap();
-    driven.commit();
-    while answered.try_recv().is_err() {
+    let mut shrinking = Defragmenter::new(store.inner.shared());
+    let (response, mut receiver) = oneshot::channel();
+    shrinking.pending.push(response);
+    assert!(shrinking.step(store.inner.shared()));
+    assert!(shrinking.is_in_progress());
+    store.inner.restore(&mut &snapshot[..]).unwrap();
+    store.commit();
+    while receiver.try_recv().is_err() {
         assert!(
-            shrinking.step(driven.store.shared()),
+            shrinking.step(store.inner.shared()),
             "request should still be pending"
         );
     }
     let expected = Ok(pairs(&[("new", "1")]));
-    assert_eq!(contents(&driven.reader(), 0), expected);
-    drop(driven);
-    let driven = TestStore::new(Store::open(&store_file(&folder)).unwrap());
-    assert_eq!(contents(&driven.reader(), 0), expected);
+    assert_eq!(contents(&store.reader(), 0), expected);
+    drop(store);
+    let store = TestStore::new(Store::open(&store_file(&dir)).unwrap());
+    assert_eq!(contents(&store.reader(), 0), expected);
 }

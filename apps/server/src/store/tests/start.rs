@@ -5,28 +5,28 @@ use super::*;
 #[test]
 fn startup_after_crash_reads_the_file_once() {
     let file = corruption::File::default();
-    let mut driven = TestStore::new(corruption::open(&file).unwrap());
+    let mut store = TestStore::new(corruption::open(&file).unwrap());
     // A record of this size nearly fills its pages.
     let value = "x".repeat(65_000);
     for n in 0..100 {
-        driven.apply(put(&format!("key{n}"), &value)).unwrap();
+        store.apply(put(&format!("key{n}"), &value)).unwrap();
     }
-    driven.store.flush().unwrap();
-    let bytes = driven.reader().bytes();
-    let left = file.copy();
-    let started = corruption::open(&left).unwrap();
+    store.inner.flush().unwrap();
+    let bytes = store.reader().bytes();
+    let remaining = file.copy();
+    let started = corruption::open(&remaining).unwrap();
     assert_eq!(started.reader().bytes(), bytes);
-    let read = left.read_bytes() as u64;
+    let read = remaining.read_bytes() as u64;
     assert!(read < bytes * 5 / 4, "{read} of {bytes}");
 }
 
 #[test]
 fn missing_aggregate_checksum_is_corruption() {
     let file = corruption::File::default();
-    let mut driven = TestStore::new(corruption::open(&file).unwrap());
-    driven.apply(put("key", "1")).unwrap();
-    driven.store.flush().unwrap();
-    drop(driven);
+    let mut store = TestStore::new(corruption::open(&file).unwrap());
+    store.apply(put("key", "1")).unwrap();
+    store.inner.flush().unwrap();
+    drop(store);
     let database = redb::Database::builder().create_with_backend(file.clone());
     let write = database.unwrap().begin_write().unwrap();
     let meta = redb::TableDefinition::<&str, &[u8]>::new("meta");
@@ -47,11 +47,11 @@ fn missing_aggregate_checksum_is_corruption() {
 #[test]
 fn missing_record_is_detected_at_startup() {
     let file = corruption::File::default();
-    let mut driven = TestStore::new(corruption::open(&file).unwrap());
-    driven.apply(put("key", "1")).unwrap();
-    driven.apply(put("key", "2")).unwrap();
-    driven.store.flush().unwrap();
-    drop(driven);
+    let mut store = TestStore::new(corruption::open(&file).unwrap());
+    store.apply(put("key", "1")).unwrap();
+    store.apply(put("key", "2")).unwrap();
+    store.inner.flush().unwrap();
+    drop(store);
     let database = redb::Database::builder().create_with_backend(file.clone());
     let write = database.unwrap().begin_write().unwrap();
     let records = redb::TableDefinition::<(i64, u32), &[u8]>::new("records");

@@ -7,13 +7,13 @@ use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_launcher::client::timed;
 
 use super::failover::FailoverClient;
-use crate::rules::leases::Beat;
+use crate::rules::leases::Heartbeat;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(800);
 
-pub async fn write(mut failover_client: FailoverClient) -> Vec<Beat> {
+pub async fn write(mut failover_client: FailoverClient) -> Vec<Heartbeat> {
     let end = failover_client.end();
-    let mut beats = Vec::new();
+    let mut heartbeats = Vec::new();
     let writing = async {
         loop {
             let put = PutRequest {
@@ -21,11 +21,11 @@ pub async fn write(mut failover_client: FailoverClient) -> Vec<Beat> {
                 ..PutRequest::default()
             };
             let mut kv = KvClient::new(failover_client.server().channel());
-            let answer = timed(REQUEST_TIMEOUT, kv.put(put)).await;
-            if let Ok(answer) = failover_client.check_response(answer) {
-                beats.push(Beat {
+            let response = timed(REQUEST_TIMEOUT, kv.put(put)).await;
+            if let Ok(response) = failover_client.check_response(response) {
+                heartbeats.push(Heartbeat {
                     at: failover_client.now(),
-                    term: answer
+                    term: response
                         .header
                         .expect("response should have a header")
                         .raft_term,
@@ -35,5 +35,5 @@ pub async fn write(mut failover_client: FailoverClient) -> Vec<Beat> {
         }
     };
     end.run_until_cancelled(writing).await;
-    beats
+    heartbeats
 }

@@ -14,7 +14,7 @@ use crate::journal::Journal;
 pub struct FailoverClient {
     pub rng: Rng,
     servers: Vec<Client>,
-    at: usize,
+    current: usize,
     journal: Arc<Journal>,
     end: CancellationToken,
 }
@@ -27,7 +27,7 @@ impl FailoverClient {
         mut rng: Rng,
     ) -> Self {
         Self {
-            at: rng.usize(..servers.len()),
+            current: rng.usize(..servers.len()),
             rng,
             servers: servers.to_vec(),
             journal: Arc::clone(journal),
@@ -46,24 +46,24 @@ impl FailoverClient {
     }
 
     pub fn server(&self) -> Client {
-        self.servers[self.at].clone()
+        self.servers[self.current].clone()
     }
 
     pub fn switch_server(&mut self) {
-        self.at = self.rng.usize(..self.servers.len());
+        self.current = self.rng.usize(..self.servers.len());
     }
 
-    /// Passes `answer` through, switching servers if it is an error.
-    pub fn check_response<T>(&mut self, answer: Result<T, Status>) -> Result<T, Status> {
-        if answer.is_err() {
+    /// Passes `response` through, switching servers if it is an error.
+    pub fn check_response<T>(&mut self, response: Result<T, Status>) -> Result<T, Status> {
+        if response.is_err() {
             self.switch_server();
         }
-        answer
+        response
     }
 
-    /// Sleeps for a random time between `least` and `most` milliseconds.
-    pub async fn pause(&mut self, least: u64, most: u64) {
-        let time = self.rng.u64(least..=most);
+    /// Sleeps for a random time between `min` and `max` milliseconds.
+    pub async fn pause(&mut self, min: u64, max: u64) {
+        let time = self.rng.u64(min..=max);
         tokio::time::sleep(Duration::from_millis(time)).await;
     }
 }

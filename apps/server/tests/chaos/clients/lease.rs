@@ -24,9 +24,9 @@ pub async fn keep_alive(server: &Client, id: i64) -> Result<i64, Status> {
     let mut leases = LeaseClient::new(server.channel());
     let renewed = async {
         let request = tokio_stream::iter([LeaseKeepAliveRequest { id }]);
-        let mut answers = leases.lease_keep_alive(request).await?.into_inner();
-        let answer = answers.message().await?;
-        answer
+        let mut responses = leases.lease_keep_alive(request).await?.into_inner();
+        let response = responses.message().await?;
+        response
             .map(Response::new)
             .ok_or_else(|| Status::unknown("stream closed without a response"))
     };

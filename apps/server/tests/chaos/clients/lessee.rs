@@ -16,18 +16,18 @@ use crate::rules::leases::Lease;
 const TTL: (u64, u64) = (2, 3);
 const RENEWALS_MAX: u64 = 3;
 /// When to renew a lease, as a percentage of its TTL.
-const RENEWED_AT: (u64, u64) = (10, 80);
+const RENEWAL_PERCENT: (u64, u64) = (10, 80);
 
 /// Acquires leases one after another and returns their histories.
-pub async fn rent(mut failover_client: FailoverClient, number: usize) -> Vec<Lease> {
+pub async fn hold_leases(mut failover_client: FailoverClient, number: usize) -> Vec<Lease> {
     let end = failover_client.end();
     let mut all = Vec::new();
-    let renting = async {
+    let leasing = async {
         for attempt in 0.. {
             // Use a new key for each attempt, because a put that timed out may still take effect
             // and attach its key to an earlier lease.
             let key = format!("lease/{number}/{attempt}");
-            if let Some((id, lease)) = begin(&mut failover_client, key).await {
+            if let Some((id, lease)) = acquire(&mut failover_client, key).await {
                 all.push(lease);
                 live(
                     &mut failover_client,
@@ -39,12 +39,12 @@ pub async fn rent(mut failover_client: FailoverClient, number: usize) -> Vec<Lea
             failover_client.pause(0, 100).await;
         }
     };
-    end.run_until_cancelled(renting).await;
+    end.run_until_cancelled(leasing).await;
     all
 }
 
 /// Grants a lease and attaches `key`. Returns `None` unless both steps are confirmed.
-async fn begin(failover_client: &mut FailoverClient, key: String) -> Option<(i64, Lease)> {
+async fn acquire(failover_client: &mut FailoverClient, key: String) -> Option<(i64, Lease)> {
     let ttl = failover_client.rng.u64(TTL.0..=TTL.1) as i64;
     let sent = failover_client.now();
     let granted = grant(&failover_client.server(), ttl).await;
@@ -63,8 +63,8 @@ async fn begin(failover_client: &mut FailoverClient, key: String) -> Option<(i64
         ttl: Duration::from_secs(granted.ttl as u64),
         renewed,
         has_unknown_renewals: false,
-        there: None,
-        gone: None,
+        last_present_at: None,
+        absent_at: None,
     };
     Some((granted.id, lease))
 }
@@ -73,13 +73,13 @@ async fn begin(failover_client: &mut FailoverClient, key: String) -> Option<(i64
 async fn live(failover_client: &mut FailoverClient, id: i64, lease: &mut Lease) {
     let mut renewals = failover_client.rng.u64(..RENEWALS_MAX + 1);
     let mut renew_at = lease.next_renewal(failover_client);
-    while lease.gone.is_none() {
+    while lease.absent_at.is_none() {
         if renewals > 0 && failover_client.now() >= renew_at {
             renewals -= 1;
             renew(failover_client, id, lease).await;
             renew_at = lease.next_renewal(failover_client);
         } else {
-            look(failover_client, lease).await;
+            observe(failover_client, lease).await;
         }
         failover_client.pause(50, 150).await;
     }
@@ -89,11 +89,11 @@ async fn renew(failover_client: &mut FailoverClient, id: i64, lease: &mut Lease)
     let sent = failover_client.now();
     let renewed = keep_alive(&failover_client.server(), id).await;
     match failover_client.check_response(renewed) {
-        Ok(0) => lease.gone = Some(failover_client.now()),
+        Ok(0) => lease.absent_at = Some(failover_client.now()),
         Ok(_) => lease.renewed = (sent, failover_client.now()),
         Err(status) => {
             let was_done = !matches!(
-                Outcome::of_failed(&status),
+                Outcome::from_error(&status),
                 Outcome::Rejected | Outcome::Unsent
             );
             lease.has_unknown_renewals |= was_done;
@@ -101,22 +101,24 @@ async fn renew(failover_client: &mut FailoverClient, id: i64, lease: &mut Lease)
     }
 }
 
-async fn look(failover_client: &mut FailoverClient, lease: &mut Lease) {
+async fn observe(failover_client: &mut FailoverClient, lease: &mut Lease) {
     let sent = failover_client.now();
     let found = failover_client
         .server()
         .get(&lease.key, REQUEST_TIMEOUT)
         .await;
     match failover_client.check_response(found) {
-        Ok(Some(_)) => lease.there = Some(sent),
-        Ok(None) => lease.gone = Some(failover_client.now()),
+        Ok(Some(_)) => lease.last_present_at = Some(sent),
+        Ok(None) => lease.absent_at = Some(failover_client.now()),
         Err(_) => {}
     }
 }
 
 impl Lease {
     fn next_renewal(&self, failover_client: &mut FailoverClient) -> Duration {
-        let percent = failover_client.rng.u64(RENEWED_AT.0..=RENEWED_AT.1) as u32;
+        let percent = failover_client
+            .rng
+            .u64(RENEWAL_PERCENT.0..=RENEWAL_PERCENT.1) as u32;
         self.renewed.0 + self.ttl * percent / 100
     }
 }

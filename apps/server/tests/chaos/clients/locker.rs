@@ -17,7 +17,7 @@ use tonic::Status;
 use super::REQUEST_TIMEOUT;
 use super::failover::FailoverClient;
 use super::lease::{grant, keep_alive};
-use crate::rules::fencing::Held;
+use crate::rules::fencing::Acquisition;
 
 /// The minimum TTL that servers grant, in seconds.
 const TTL: i64 = 2;
@@ -30,45 +30,53 @@ const WRITES: u64 = 10;
 enum End {
     Unlock,
     /// Simulates a client crash, after which the lock is released only when the lease expires.
-    Die,
+    Crash,
     /// Sleeps long enough for another client to acquire the lock, and then tries to write again.
     Sleep,
 }
 
 /// Acquires the lock repeatedly, and returns the revisions at which it was held.
-pub async fn hold_and_write(mut failover_client: FailoverClient) -> Vec<Held> {
+pub async fn hold_and_write(mut failover_client: FailoverClient) -> Vec<Acquisition> {
     let end = failover_client.end();
-    let mut held = Vec::new();
+    let mut acquisitions = Vec::new();
     let holding = async {
         loop {
-            if let Some((key, guard)) = take(&mut failover_client, &mut held).await {
-                hold(&mut failover_client, key, guard, &mut held).await;
+            if let Some((key, guard)) = take(&mut failover_client, &mut acquisitions).await {
+                hold(&mut failover_client, key, guard, &mut acquisitions).await;
             }
             failover_client.pause(10, 100).await;
         }
     };
     end.run_until_cancelled(holding).await;
-    held
+    acquisitions
 }
 
-async fn hold(failover_client: &mut FailoverClient, key: Bytes, guard: i64, held: &mut Vec<Held>) {
-    write(failover_client, &key, guard, held).await;
+async fn hold(
+    failover_client: &mut FailoverClient,
+    key: Bytes,
+    guard: i64,
+    acquisitions: &mut Vec<Acquisition>,
+) {
+    write(failover_client, &key, guard, acquisitions).await;
     match failover_client
         .rng
-        .choice([End::Unlock, End::Die, End::Sleep])
+        .choice([End::Unlock, End::Crash, End::Sleep])
         .unwrap()
     {
         End::Unlock => unlock(failover_client, key).await,
-        End::Die => {}
+        End::Crash => {}
         End::Sleep => {
             failover_client.pause(2_000, 4_000).await;
-            write(failover_client, &key, guard, held).await;
+            write(failover_client, &key, guard, acquisitions).await;
         }
     }
 }
 
 /// Waits for the lock, and returns the lock key and its creation revision.
-async fn take(failover_client: &mut FailoverClient, held: &mut Vec<Held>) -> Option<(Bytes, i64)> {
+async fn take(
+    failover_client: &mut FailoverClient,
+    acquisitions: &mut Vec<Acquisition>,
+) -> Option<(Bytes, i64)> {
     let lease = grant(&failover_client.server(), TTL).await;
     let lease = failover_client.check_response(lease).ok()?.id;
     let locked = lock(&failover_client.server(), lease).await;
@@ -76,7 +84,7 @@ async fn take(failover_client: &mut FailoverClient, held: &mut Vec<Held>) -> Opt
     let name = String::from_utf8_lossy(&key);
     let found = failover_client.server().get(&name, REQUEST_TIMEOUT).await;
     let guard = failover_client.check_response(found).ok()??.create_revision;
-    held.push(Held {
+    acquisitions.push(Acquisition {
         revision: header?.revision,
         guard,
     });
@@ -111,7 +119,7 @@ async fn write(
     failover_client: &mut FailoverClient,
     key: &Bytes,
     guard: i64,
-    held: &mut Vec<Held>,
+    acquisitions: &mut Vec<Acquisition>,
 ) {
     for _ in 0..WRITES {
         let mut kv = KvClient::new(failover_client.server().channel());
@@ -119,7 +127,7 @@ async fn write(
         if let Ok(written) = failover_client.check_response(written)
             && written.succeeded
         {
-            held.push(Held {
+            acquisitions.push(Acquisition {
                 revision: written
                     .header
                     .expect("response should have a header")
@@ -132,7 +140,7 @@ async fn write(
 }
 
 fn guarded(key: &Bytes, guard: i64) -> TxnRequest {
-    let is_ours = Compare {
+    let is_holder = Compare {
         key: key.clone(),
         target: CompareTarget::Create.into(),
         result: CompareResult::Equal.into(),
@@ -147,7 +155,7 @@ fn guarded(key: &Bytes, guard: i64) -> TxnRequest {
         request: Some(Request::RequestPut(put)),
     };
     TxnRequest {
-        compare: vec![is_ours],
+        compare: vec![is_holder],
         success: vec![put],
         failure: Vec::new(),
     }

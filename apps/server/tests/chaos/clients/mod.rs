@@ -19,12 +19,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::{Cluster, RECOVERY_TIMEOUT};
 use crate::journal::Journal;
-use crate::rules::fencing::Held;
-use crate::rules::leases::{Beat, Lease};
+use crate::rules::fencing::Acquisition;
+use crate::rules::leases::{Heartbeat, Lease};
 use crate::rules::watches::Event;
 use crate::rules::{fencing, leases, watches};
 use failover::FailoverClient;
-use watcher::Goal;
+use watcher::FinalRevision;
 
 const WATCHERS: usize = 3;
 const LOCKERS: usize = 4;
@@ -44,65 +44,78 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The running clients of each kind.
 pub struct Clients {
     watchers: Vec<JoinHandle<Result<Vec<Event>, String>>>,
-    lockers: Vec<JoinHandle<Vec<Held>>>,
+    lockers: Vec<JoinHandle<Vec<Acquisition>>>,
     lessees: Vec<JoinHandle<Vec<Lease>>>,
-    beats: JoinHandle<Vec<Beat>>,
-    goal: Arc<Goal>,
+    heartbeats: JoinHandle<Vec<Heartbeat>>,
+    final_revision: Arc<FinalRevision>,
     end: CancellationToken,
 }
 
 impl Clients {
     pub fn start(servers: &[Client], journal: &Arc<Journal>, rng: &mut Rng) -> Self {
         let end = CancellationToken::new();
-        let goal = Arc::new(Goal::default());
+        let final_revision = Arc::new(FinalRevision::default());
         let mut failover_client = || FailoverClient::new(servers, journal, &end, rng.fork());
         Self {
             watchers: (0..WATCHERS)
-                .map(|_| tokio::spawn(watcher::watch_all(failover_client(), Arc::clone(&goal))))
+                .map(|_| {
+                    tokio::spawn(watcher::watch_all(
+                        failover_client(),
+                        Arc::clone(&final_revision),
+                    ))
+                })
                 .collect(),
             lockers: (0..LOCKERS)
                 .map(|_| tokio::spawn(locker::hold_and_write(failover_client())))
                 .collect(),
             lessees: (0..LESSEES)
-                .map(|number| tokio::spawn(lessee::rent(failover_client(), number)))
+                .map(|number| tokio::spawn(lessee::hold_leases(failover_client(), number)))
                 .collect(),
-            beats: tokio::spawn(beat::write(failover_client())),
-            goal,
+            heartbeats: tokio::spawn(beat::write(failover_client())),
+            final_revision,
             end,
         }
     }
 
     /// Stops the clients, checks their observations and returns a summary. All faults and other
     /// writers must have stopped.
-    pub async fn judge(self, cluster: &Cluster) -> Result<String, String> {
+    pub async fn verify(self, cluster: &Cluster) -> Result<String, String> {
         self.end.cancel();
-        let beats = self.beats.await.expect("task should not panic");
-        let held = all(self.lockers).await.concat();
-        let rented = all(self.lessees).await.concat();
+        let heartbeats = self.heartbeats.await.expect("task should not panic");
+        let acquisitions = all(self.lockers).await.concat();
+        let leases = all(self.lessees).await.concat();
         let reader = cluster.readers().swap_remove(0);
         let last = write_last(&reader).await?;
-        self.goal.set(last);
-        let left = keys(&reader, last).await?;
-        let mut counts = format!("{} leases, {} lock observations", rented.len(), held.len());
+        self.final_revision.set(last);
+        let remaining = keys(&reader, last).await?;
+        let mut counts = format!(
+            "{} leases, {} lock observations",
+            leases.len(),
+            acquisitions.len()
+        );
         for received in all(self.watchers).await {
             let mut received = received?;
             // Some leases expire after the last write.
             received.retain(|event| event.revision <= last);
-            watches::check(&received, &left)?;
+            watches::check(&received, &remaining)?;
             counts += &format!(", {} events", received.len());
         }
-        fencing::check(held)?;
-        leases::check(&rented, &beats, cluster.journal.degraded_at.get().copied())?;
+        fencing::check(acquisitions)?;
+        leases::check(
+            &leases,
+            &heartbeats,
+            cluster.journal.degraded_at.get().copied(),
+        )?;
         Ok(counts)
     }
 }
 
 async fn all<T>(clients: Vec<JoinHandle<T>>) -> Vec<T> {
-    let mut told = Vec::new();
+    let mut received = Vec::new();
     for client in clients {
-        told.push(client.await.expect("client should not panic"));
+        received.push(client.await.expect("client should not panic"));
     }
-    told
+    received
 }
 
 /// Writes the final key, which stops the watchers, and returns its revision.

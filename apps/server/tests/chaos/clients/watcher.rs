@@ -18,25 +18,25 @@ use crate::rules::watches::Event;
 /// The time after which a watcher disconnects from an unresponsive server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum number of responses to read from one server.
-const ANSWERS_MAX: u64 = 2_000;
+const RESPONSES_MAX: u64 = 2_000;
 
 /// The final revision that watchers must reach, or 0 while it is unknown.
 #[derive(Default)]
-pub struct Goal(AtomicI64);
+pub struct FinalRevision(AtomicI64);
 
-impl Goal {
+impl FinalRevision {
     pub fn set(&self, revision: i64) {
         self.0.store(revision, Ordering::Relaxed);
     }
 
     fn is_reached(&self, newest: i64) -> bool {
-        let goal = self.0.load(Ordering::Relaxed);
-        goal != 0 && newest >= goal
+        let final_revision = self.0.load(Ordering::Relaxed);
+        final_revision != 0 && newest >= final_revision
     }
 }
 
 /// Reduces an event to the fields that are checked, to save memory.
-fn brief(event: &mvccpb::Event) -> Option<Event> {
+fn summarize(event: &mvccpb::Event) -> Option<Event> {
     let kv = event.kv.as_ref()?;
     Some(Event {
         key: String::from_utf8_lossy(&kv.key).into_owned(),
@@ -49,12 +49,18 @@ fn brief(event: &mvccpb::Event) -> Option<Event> {
 /// Collects all events up to at least the final revision.
 pub async fn watch_all(
     mut failover_client: FailoverClient,
-    goal: Arc<Goal>,
+    final_revision: Arc<FinalRevision>,
 ) -> Result<Vec<Event>, String> {
     let mut received = Vec::new();
-    while !goal.is_reached(newest(&received)) {
-        let answers = failover_client.rng.u64(1..=ANSWERS_MAX);
-        listen(&failover_client.server(), &mut received, answers, &goal).await?;
+    while !final_revision.is_reached(newest(&received)) {
+        let responses = failover_client.rng.u64(1..=RESPONSES_MAX);
+        listen(
+            &failover_client.server(),
+            &mut received,
+            responses,
+            &final_revision,
+        )
+        .await?;
         failover_client.switch_server();
         failover_client.pause(0, 50).await;
     }
@@ -65,13 +71,13 @@ fn newest(received: &[Event]) -> i64 {
     received.last().map_or(0, |event| event.revision)
 }
 
-/// Resumes the watch on `server` and reads from it until the server fails or has sent `answers`
+/// Resumes the watch on `server` and reads from it until the server fails or has sent `responses`
 /// responses. A canceled watch is an error, because the test never compacts the key history.
 async fn listen(
     server: &Client,
     received: &mut Vec<Event>,
-    answers: u64,
-    goal: &Goal,
+    responses: u64,
+    final_revision: &FinalRevision,
 ) -> Result<(), String> {
     let all = WatchCreateRequest {
         prev_kv: true,
@@ -82,16 +88,16 @@ async fn listen(
     let Ok(Ok(mut watches)) = timeout(REQUEST_TIMEOUT, opened).await else {
         return Ok(());
     };
-    for _ in 0..answers {
-        let answer = timeout(REQUEST_TIMEOUT, watches.answers.message()).await;
-        let Ok(Ok(Some(answer))) = answer else {
+    for _ in 0..responses {
+        let response = timeout(REQUEST_TIMEOUT, watches.responses.message()).await;
+        let Ok(Ok(Some(response))) = response else {
             return Ok(());
         };
-        if answer.canceled {
-            return Err(format!("a watch was canceled: {answer:?}"));
+        if response.canceled {
+            return Err(format!("a watch was canceled: {response:?}"));
         }
-        received.extend(answer.events.iter().filter_map(brief));
-        if goal.is_reached(newest(received)) {
+        received.extend(response.events.iter().filter_map(summarize));
+        if final_revision.is_reached(newest(received)) {
             return Ok(());
         }
     }

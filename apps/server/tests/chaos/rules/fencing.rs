@@ -4,7 +4,7 @@
 /// Evidence that a client held the lock at a revision: either the client acquired the lock at that
 /// revision, or a write that was conditional on its lock key succeeded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Held {
+pub struct Acquisition {
     pub revision: i64,
     /// The creation revision of the client's lock key. Clients acquire the lock in the order of
     /// these revisions.
@@ -12,10 +12,12 @@ pub struct Held {
 }
 
 /// Checks that the lock never returned to an earlier holder.
-pub fn check(mut held: Vec<Held>) -> Result<(), String> {
-    held.sort_by_key(|held| held.revision);
-    let back = held.windows(2).find(|pair| pair[1].guard < pair[0].guard);
-    match back {
+pub fn check(mut acquisitions: Vec<Acquisition>) -> Result<(), String> {
+    acquisitions.sort_by_key(|acquisitions| acquisitions.revision);
+    let regression = acquisitions
+        .windows(2)
+        .find(|pair| pair[1].guard < pair[0].guard);
+    match regression {
         Some(pair) => Err(format!(
             "the lock had moved on at {:?}, but an earlier holder acted at {:?}",
             pair[0], pair[1]
@@ -30,20 +32,20 @@ mod tests {
 
     const HISTORY: [(i64, i64); 5] = [(6, 5), (9, 5), (12, 8), (13, 8), (20, 11)];
 
-    fn held((revision, guard): (i64, i64)) -> Held {
-        Held { revision, guard }
+    fn acquisition((revision, guard): (i64, i64)) -> Acquisition {
+        Acquisition { revision, guard }
     }
 
     #[test]
     fn valid_history_passes_in_any_order() {
-        let history = HISTORY.into_iter().rev().map(held);
+        let history = HISTORY.into_iter().rev().map(acquisition);
         assert_eq!(check(history.collect()), Ok(()));
     }
 
     #[test]
     fn write_by_previous_holder_is_detected() {
-        let mut history: Vec<Held> = HISTORY.into_iter().map(held).collect();
-        history.push(held((14, 5)));
+        let mut history: Vec<Acquisition> = HISTORY.into_iter().map(acquisition).collect();
+        history.push(acquisition((14, 5)));
         assert!(check(history).is_err());
     }
 }

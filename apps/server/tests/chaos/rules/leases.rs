@@ -13,9 +13,9 @@ const SLOW_DELAY: Duration = Duration::from_secs(22);
 /// The tolerance for early expiry: a lease may expire early by its TTL divided by this value. The
 /// tolerance is needed because a new leader's clock may lag by one message delay, and then runs 10%
 /// faster until it has caught up.
-const FASTER: u32 = 10;
+const TOLERANCE_DIVISOR: u32 = 10;
 /// The maximum gap between two responses that still counts as continuous availability.
-const STEADY: Duration = Duration::from_secs(1);
+const GAP_MAX: Duration = Duration::from_secs(1);
 
 /// A client's observations of a leased key. All times are relative to the start of the run.
 #[derive(Clone, Debug)]
@@ -28,15 +28,15 @@ pub struct Lease {
     /// time.
     pub has_unknown_renewals: bool,
     /// The time at which the client sent the last read that found the key.
-    pub there: Option<Duration>,
+    pub last_present_at: Option<Duration>,
     /// The time at which the client received a response showing that the key or lease no longer
     /// exists.
-    pub gone: Option<Duration>,
+    pub absent_at: Option<Duration>,
 }
 
 /// An acknowledged write, which proves that there was a leader.
 #[derive(Clone, Copy, Debug)]
-pub struct Beat {
+pub struct Heartbeat {
     pub at: Duration,
     pub term: u64,
 }
@@ -44,26 +44,32 @@ pub struct Beat {
 /// Checks all leases of a run, whose network was fast until `degraded_at`.
 pub fn check(
     leases: &[Lease],
-    beats: &[Beat],
+    heartbeats: &[Heartbeat],
     degraded_at: Option<Duration>,
 ) -> Result<(), String> {
     leases.iter().try_for_each(|lease| {
-        let (sent, answered) = lease.renewed;
-        let least = lease.ttl - lease.ttl / FASTER;
-        if lease.gone.is_some_and(|gone| gone < sent + least) {
+        let (sent, received) = lease.renewed;
+        let min = lease.ttl - lease.ttl / TOLERANCE_DIVISOR;
+        if lease
+            .absent_at
+            .is_some_and(|absent_at| absent_at < sent + min)
+        {
             return Err(format!(
                 "a key was deleted before its lease expired: {lease:?}"
             ));
         }
-        let Some(there) = lease.there.filter(|_| !lease.has_unknown_renewals) else {
+        let Some(present_at) = lease
+            .last_present_at
+            .filter(|_| !lease.has_unknown_renewals)
+        else {
             return Ok(());
         };
-        let led = led(beats, answered, there);
-        let is_slow = degraded_at.is_some_and(|at| at < there);
+        let tenure = leader_tenure(heartbeats, received, present_at);
+        let is_slow = degraded_at.is_some_and(|at| at < present_at);
         let delay = if is_slow { SLOW_DELAY } else { DELAY };
-        if led > lease.ttl + delay {
+        if tenure > lease.ttl + delay {
             Err(format!(
-                "a key outlived its lease although the leader was stable for {led:?}: {lease:?}"
+                "a key outlived its lease although the leader was stable for {tenure:?}: {lease:?}"
             ))
         } else {
             Ok(())
@@ -72,19 +78,19 @@ pub fn check(
 }
 
 /// Returns how long the most recent leader is known to have been active between `from` and `to`.
-fn led(beats: &[Beat], from: Duration, to: Duration) -> Duration {
-    let mut led = Duration::ZERO;
-    for pair in beats.windows(2) {
+fn leader_tenure(heartbeats: &[Heartbeat], from: Duration, to: Duration) -> Duration {
+    let mut tenure = Duration::ZERO;
+    for pair in heartbeats.windows(2) {
         if pair[1].term != pair[0].term {
-            led = Duration::ZERO;
-        } else if pair[1].at - pair[0].at <= STEADY {
-            led += pair[1].at.min(to).saturating_sub(pair[0].at.max(from));
+            tenure = Duration::ZERO;
+        } else if pair[1].at - pair[0].at <= GAP_MAX {
+            tenure += pair[1].at.min(to).saturating_sub(pair[0].at.max(from));
         }
         if pair[1].at >= to {
             break;
         }
     }
-    led
+    tenure
 }
 
 #[cfg(test)]
@@ -97,57 +103,63 @@ mod tests {
 
     /// Returns a response every 100 ms, except during the seconds in `without`. `terms` lists the
     /// second at which each term starts.
-    fn beats(terms: &[u64], without: std::ops::Range<u64>) -> Vec<Beat> {
+    fn heartbeats(terms: &[u64], without: std::ops::Range<u64>) -> Vec<Heartbeat> {
         let times = (0..300).map(|number| Duration::from_millis(100 * number));
-        let answered = times.filter(|at| !without.contains(&at.as_secs()));
+        let received = times.filter(|at| !without.contains(&at.as_secs()));
         let term = |at: Duration| terms.iter().filter(|begin| at.as_secs() >= **begin).count();
-        let beat = |at| Beat {
+        let heartbeat = |at| Heartbeat {
             at,
             term: term(at) as u64,
         };
-        answered.map(beat).collect()
+        received.map(heartbeat).collect()
     }
 
     /// A lease of 3 seconds that was renewed at second 10.
-    fn lease(there: u64, gone: u64) -> Lease {
+    fn lease(present_at: u64, absent_at: u64) -> Lease {
         Lease {
             key: "key".into(),
             ttl: seconds(3),
             renewed: (seconds(10), seconds(10)),
             has_unknown_renewals: false,
-            there: Some(seconds(there)),
-            gone: Some(seconds(gone)),
+            last_present_at: Some(seconds(present_at)),
+            absent_at: Some(seconds(absent_at)),
         }
     }
 
     #[test]
     fn timely_expiry_passes() {
-        assert_eq!(check(&[lease(13, 14)], &beats(&[0], 0..0), None), Ok(()));
+        assert_eq!(
+            check(&[lease(13, 14)], &heartbeats(&[0], 0..0), None),
+            Ok(())
+        );
     }
 
     #[test]
     fn early_expiry_is_detected() {
-        assert!(check(&[lease(11, 12)], &beats(&[0], 0..0), None).is_err());
+        assert!(check(&[lease(11, 12)], &heartbeats(&[0], 0..0), None).is_err());
     }
 
     #[test]
     fn late_expiry_is_detected() {
-        assert!(check(&[lease(16, 17)], &beats(&[0], 0..0), None).is_err());
+        assert!(check(&[lease(16, 17)], &heartbeats(&[0], 0..0), None).is_err());
     }
 
     #[test]
     fn leader_change_or_outage_may_delay_expiry() {
         assert_eq!(
-            check(&[lease(16, 17)], &beats(&[0, 12], 0..0), None),
+            check(&[lease(16, 17)], &heartbeats(&[0, 12], 0..0), None),
             Ok(())
         );
-        assert!(check(&[lease(18, 19)], &beats(&[0, 12], 0..0), None).is_err());
-        assert_eq!(check(&[lease(16, 17)], &beats(&[0], 11..13), None), Ok(()));
-        assert!(check(&[lease(18, 19)], &beats(&[0], 11..13), None).is_err());
+        assert!(check(&[lease(18, 19)], &heartbeats(&[0, 12], 0..0), None).is_err());
+        assert_eq!(
+            check(&[lease(16, 17)], &heartbeats(&[0], 11..13), None),
+            Ok(())
+        );
+        assert!(check(&[lease(18, 19)], &heartbeats(&[0], 11..13), None).is_err());
         let unknown = Lease {
             has_unknown_renewals: true,
             ..lease(16, 17)
         };
-        assert_eq!(check(&[unknown], &beats(&[0], 0..0), None), Ok(()));
+        assert_eq!(check(&[unknown], &heartbeats(&[0], 0..0), None), Ok(()));
     }
 }

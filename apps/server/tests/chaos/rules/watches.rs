@@ -12,12 +12,12 @@ pub struct Event {
     pub is_deletion: bool,
 }
 
-/// Checks the events that one watcher received since the first revision. `left` maps the keys that
+/// Checks the events that one watcher received since the first revision. `remaining` maps the keys that
 /// exist at the end to their modification revisions.
 ///
 /// Each event refers to the key's previous write, so gaps can be detected without a list of all
 /// writes.
-pub fn check(received: &[Event], left: &BTreeMap<String, i64>) -> Result<(), String> {
+pub fn check(received: &[Event], remaining: &BTreeMap<String, i64>) -> Result<(), String> {
     let mut last = BTreeMap::new();
     let mut newest = 0;
     for event in received {
@@ -36,12 +36,12 @@ pub fn check(received: &[Event], left: &BTreeMap<String, i64>) -> Result<(), Str
             ));
         }
     }
-    let is_different = |key: &&String| last.get(*key) != left.get(*key);
-    match last.keys().chain(left.keys()).find(is_different) {
+    let is_different = |key: &&String| last.get(*key) != remaining.get(*key);
+    match last.keys().chain(remaining.keys()).find(is_different) {
         Some(key) => Err(format!(
             "the last write received for {key} is {:?}, but the store has {:?}",
             last.get(key),
-            left.get(key)
+            remaining.get(key)
         )),
         None => Ok(()),
     }

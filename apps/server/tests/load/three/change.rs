@@ -51,31 +51,31 @@ impl TestCluster {
         let mut clients = self.clients.clone();
         clients.rotate_left(first);
         tokio::spawn(async move {
-            let made = tokio::time::timeout(TIMEOUT, change.make(&clients)).await;
-            made.unwrap_or_else(|_| panic!("timed out waiting for {change:?}"));
+            let result = tokio::time::timeout(TIMEOUT, change.make(&clients)).await;
+            result.unwrap_or_else(|_| panic!("timed out waiting for {change:?}"));
         })
     }
 
     /// Starts a replica with an empty data directory, and returns the membership change that adds
     /// the replica to the cluster formed by `members`.
-    pub fn new_member(&mut self, which: usize, members: &[usize]) -> Change {
-        self.replicas.join(which, members);
-        Change::Add(self.replicas.peer_address(which))
+    pub fn new_member(&mut self, replica: usize, members: &[usize]) -> Change {
+        self.replicas.join(replica, members);
+        Change::Add(self.replicas.peer_address(replica))
     }
 
     /// Returns the membership change that removes a replica, and marks the replica's process as
     /// expected to exit.
-    pub async fn leaver(&mut self, which: usize) -> Change {
-        let id = self.id(which).await;
-        self.replicas.expect_removal(which);
+    pub async fn removal(&mut self, replica: usize) -> Change {
+        let id = self.id(replica).await;
+        self.replicas.expect_removal(replica);
         Change::Remove(id)
     }
 
     /// Waits until a removed replica has exited.
-    pub async fn gone(&mut self, which: usize) {
-        eventually_async(async || match self.replicas.state(which) {
+    pub async fn wait_for_exit(&mut self, replica: usize) {
+        eventually_async(async || match self.replicas.state(replica) {
             State::Down => Ok(()),
-            state => Err(format!("replica {which} was removed, but is {state:?}")),
+            state => Err(format!("replica {replica} was removed, but is {state:?}")),
         })
         .await;
     }

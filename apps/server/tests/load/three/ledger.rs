@@ -21,13 +21,13 @@ pub struct Verdict {
     /// Acknowledged writes that are missing or different on some replica.
     pub lost: BTreeSet<String>,
     /// Writes that some replica applied more than once.
-    pub twice: BTreeSet<String>,
+    pub duplicated: BTreeSet<String>,
     /// Rejected writes that some replica applied anyway.
     pub unwanted: BTreeSet<String>,
     /// Writes that differ between replicas.
     pub disputed: BTreeSet<String>,
     /// Keys that were never written.
-    pub strange: BTreeSet<String>,
+    pub unexpected: BTreeSet<String>,
 }
 
 impl Verdict {
@@ -39,7 +39,7 @@ impl Verdict {
 
 impl Ledger {
     /// Records the outcome of a write. A write that was never sent is not recorded.
-    pub fn note(&mut self, key: String, outcome: Outcome) {
+    pub fn record(&mut self, key: String, outcome: Outcome) {
         match outcome {
             Outcome::Acknowledged { revision } => {
                 self.acknowledged.insert(key, revision);
@@ -93,10 +93,10 @@ impl Ledger {
 
     fn check_acknowledged(&self, found: &BTreeMap<String, &KeyValue>, verdict: &mut Verdict) {
         for (key, revision) in &self.acknowledged {
-            let kept = found.get(key).is_some_and(|kv| {
+            let is_intact = found.get(key).is_some_and(|kv| {
                 kv.create_revision == *revision && kv.value == value_of(key).as_bytes()
             });
-            if !kept {
+            if !is_intact {
                 verdict.lost.insert(key.clone());
             }
         }
@@ -105,12 +105,12 @@ impl Ledger {
     fn check_found(&self, found: &BTreeMap<String, &KeyValue>, verdict: &mut Verdict) {
         for (key, kv) in found {
             if kv.version != 1 || kv.mod_revision != kv.create_revision {
-                verdict.twice.insert(key.clone());
+                verdict.duplicated.insert(key.clone());
             }
             if self.rejected.contains(key) {
                 verdict.unwanted.insert(key.clone());
             } else if !self.acknowledged.contains_key(key) && !self.unknown.contains(key) {
-                verdict.strange.insert(key.clone());
+                verdict.unexpected.insert(key.clone());
             }
         }
     }
@@ -154,9 +154,9 @@ mod tests {
 
     fn ledger() -> Ledger {
         let mut ledger = Ledger::default();
-        ledger.note("a".into(), Outcome::Acknowledged { revision: 2 });
-        ledger.note("b".into(), Outcome::Unknown { timed_out: false });
-        ledger.note("c".into(), Outcome::Rejected);
+        ledger.record("a".into(), Outcome::Acknowledged { revision: 2 });
+        ledger.record("b".into(), Outcome::Unknown { timed_out: false });
+        ledger.record("c".into(), Outcome::Rejected);
         ledger
     }
 
@@ -183,11 +183,11 @@ mod tests {
         let mut changed = kv("a", 2);
         changed.value = value_of("b").into();
         assert_eq!(keys(&check(vec![changed]).lost), "a");
-        let mut again = kv("b", 3);
-        (again.mod_revision, again.version) = (4, 2);
-        assert_eq!(keys(&check(vec![kv("a", 2), again]).twice), "b");
+        let mut duplicate = kv("b", 3);
+        (duplicate.mod_revision, duplicate.version) = (4, 2);
+        assert_eq!(keys(&check(vec![kv("a", 2), duplicate]).duplicated), "b");
         assert_eq!(keys(&check(vec![kv("a", 2), kv("c", 3)]).unwanted), "c");
-        assert_eq!(keys(&check(vec![kv("a", 2), kv("d", 3)]).strange), "d");
+        assert_eq!(keys(&check(vec![kv("a", 2), kv("d", 3)]).unexpected), "d");
         assert_eq!(keys(&check(vec![kv("a", 2), kv("b", 3)]).disputed), "b");
     }
 }

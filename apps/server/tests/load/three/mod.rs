@@ -21,7 +21,7 @@ use writer::{SHORT_TIMEOUT, Writer};
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Flags for clusters whose members are killed often: fast elections, and a short log so that some
 /// replicas catch up from a snapshot.
-pub const OFTEN_KILLED: [&str; 3] = [
+pub const FAST_FAILOVER: [&str; 3] = [
     "--snapshot-count=200",
     "--heartbeat-interval=25",
     "--election-timeout=200",
@@ -49,13 +49,13 @@ impl Drop for TestCluster {
 impl TestCluster {
     /// Starts three replicas and waits until all follow one leader.
     pub async fn start(flags: &[&str]) -> Self {
-        let mut three = Self::described(flags);
-        three.begin().await;
-        three
+        let mut cluster = Self::new(flags);
+        cluster.start_all().await;
+        cluster
     }
 
     /// Prepares three replicas without starting them.
-    pub fn described(flags: &[&str]) -> Self {
+    pub fn new(flags: &[&str]) -> Self {
         let dir = temp_dir();
         let replicas = Replicas::new(dir.path().into(), flags);
         let clients = clients(&replicas);
@@ -66,16 +66,16 @@ impl TestCluster {
         }
     }
 
-    pub async fn begin(&mut self) {
-        for which in 0..COUNT {
-            self.replicas.start(which);
+    pub async fn start_all(&mut self) {
+        for replica in 0..COUNT {
+            self.replicas.start(replica);
         }
-        self.all_follow().await;
+        self.wait_for_leader().await;
     }
 
     /// Connects to a replica that is running.
-    pub async fn channel(&self, which: usize) -> Channel {
-        let address = format!("http://{}", self.replicas.client_address(which));
+    pub async fn channel(&self, replica: usize) -> Channel {
+        let address = format!("http://{}", self.replicas.client_address(replica));
         let endpoint = Channel::from_shared(address).expect("URL should be valid");
         endpoint
             .connect()
@@ -89,42 +89,42 @@ impl TestCluster {
     }
 
     /// Starts a writer whose timeout is long enough for every write to complete.
-    pub fn write_patiently(&self, lanes: usize) -> Writer {
+    pub fn write_with_long_timeout(&self, lanes: usize) -> Writer {
         Writer::start(&self.clients, PREFIX, lanes, TIMEOUT)
     }
 
     /// Waits for an acknowledged write that began after `since`.
     pub async fn acknowledged_since(&mut self, writer: &Writer, since: Instant) -> Duration {
-        let told = writer.acknowledged_since(since);
-        match tokio::time::timeout(TIMEOUT, told).await {
+        let acknowledged = writer.acknowledged_since(since);
+        match tokio::time::timeout(TIMEOUT, acknowledged).await {
             Ok(Ok(at)) => at - since,
             _ => panic!("writes are no longer acknowledged; {:?}", self.states()),
         }
     }
 
-    /// Waits until `more` additional writes are acknowledged.
-    pub async fn more(&mut self, writer: &Writer, more: usize) {
+    /// Waits until `wait_for_writes` additional writes are acknowledged.
+    pub async fn wait_for_writes(&mut self, writer: &Writer, more: usize) {
         let total = || writer.acknowledged();
-        let goal = total() + more;
-        self.until("more writes", async |_| (total() >= goal).then_some(()))
+        let target = total() + more;
+        self.until("more writes", async |_| (total() >= target).then_some(()))
             .await;
     }
 
     /// Waits until the first three replicas agree on a leader, and returns that leader. The leader
     /// may be a replica that joined later.
-    pub async fn all_follow(&mut self) -> usize {
-        self.until("all replicas to agree on a leader", async |three| {
+    pub async fn wait_for_leader(&mut self) -> usize {
+        self.until("all replicas to agree on a leader", async |cluster| {
             let mut statuses = Vec::new();
-            for client in &three.clients[..COUNT] {
+            for client in &cluster.clients[..COUNT] {
                 statuses.push(client.status(STATUS_TIMEOUT).await.ok()?);
             }
             let first = (statuses[0].leader, statuses[0].raft_term);
             let same = |status: &StatusResponse| (status.leader, status.raft_term) == first;
             statuses.iter().all(same).then_some(())?;
-            for (which, client) in three.clients.iter().enumerate() {
+            for (replica, client) in cluster.clients.iter().enumerate() {
                 let status = client.status(STATUS_TIMEOUT).await;
                 if status.is_ok_and(|status| own_id(&status) == first.0) {
-                    return Some(which);
+                    return Some(replica);
                 }
             }
             None
@@ -138,52 +138,61 @@ impl TestCluster {
         mut send_request: impl AsyncFnMut(&Self) -> Option<T>,
     ) -> T {
         eventually_async(async || {
-            if let Some(answer) = send_request(self).await {
-                return Ok(answer);
+            if let Some(response) = send_request(self).await {
+                return Ok(response);
             }
             let states = self.states();
-            let ended = |state: &State| matches!(state, State::Ended(_));
-            assert!(!states.iter().any(ended), "waiting for {what}: {states:?}");
+            let has_exited = |state: &State| matches!(state, State::Exited(_));
+            assert!(
+                !states.iter().any(has_exited),
+                "waiting for {what}: {states:?}"
+            );
             Err(format!("{what}: {states:?}"))
         })
         .await
     }
 
     pub fn states(&mut self) -> Vec<State> {
-        (0..SLOTS).map(|which| self.replicas.state(which)).collect()
+        (0..SLOTS)
+            .map(|replica| self.replicas.state(replica))
+            .collect()
     }
 
     /// Returns the last index in the log of a replica.
-    pub async fn last_index(&mut self, which: usize) -> u64 {
-        self.until("the replica's last index", async |three| {
-            let status = three.clients[which].status(STATUS_TIMEOUT).await;
+    pub async fn last_index(&mut self, replica: usize) -> u64 {
+        self.until("the replica's last index", async |cluster| {
+            let status = cluster.clients[replica].status(STATUS_TIMEOUT).await;
             status.ok().map(|status| status.raft_index)
         })
         .await
     }
 
-    pub async fn id(&mut self, which: usize) -> u64 {
-        self.until("the replica's ID", async |three| {
-            let status = three.clients[which].status(STATUS_TIMEOUT).await;
+    pub async fn id(&mut self, replica: usize) -> u64 {
+        self.until("the replica's ID", async |cluster| {
+            let status = cluster.clients[replica].status(STATUS_TIMEOUT).await;
             status.ok().map(|status| own_id(&status))
         })
         .await
     }
 
     /// Compares the data of all replicas with the acknowledged writes.
-    pub async fn prove(&mut self, ledger: &Ledger) {
-        self.prove_at(ledger, &[0, 1, 2]).await;
+    pub async fn verify(&mut self, ledger: &Ledger) {
+        self.verify_at(ledger, &[0, 1, 2]).await;
     }
 
     /// Compares the data of these replicas with the acknowledged writes.
-    pub async fn prove_at(&mut self, ledger: &Ledger, members: &[usize]) {
+    pub async fn verify_at(&mut self, ledger: &Ledger, members: &[usize]) {
         // Read all replicas at the same revision, because writes with an unknown outcome may still
         // take effect.
         let mut found = Vec::new();
         let mut revision = None;
-        for &which in members {
-            let send_request =
-                async |three: &Self| three.clients[which].get_all(PREFIX, revision).await.ok();
+        for &replica in members {
+            let send_request = async |cluster: &Self| {
+                cluster.clients[replica]
+                    .get_all(PREFIX, revision)
+                    .await
+                    .ok()
+            };
             let (at, keys) = self.until("all keys", send_request).await;
             revision = Some(at);
             found.push(keys);
@@ -201,7 +210,7 @@ impl TestCluster {
 }
 
 fn clients(replicas: &Replicas) -> Vec<Client> {
-    let client = |which| Client::new(&replicas.client_address(which));
+    let client = |replica| Client::new(&replicas.client_address(replica));
     (0..SLOTS).map(client).collect()
 }
 

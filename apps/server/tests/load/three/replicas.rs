@@ -29,7 +29,7 @@ pub enum State {
     /// The process was killed, exited after its removal, or has not been started yet.
     Down,
     /// The process exited unexpectedly.
-    Ended(ExitStatus),
+    Exited(ExitStatus),
 }
 
 struct Slot {
@@ -57,30 +57,30 @@ impl Replicas {
     }
 
     /// Starts a replica that is not running.
-    pub fn start(&mut self, which: usize) {
-        self.start_with(which, &[]);
+    pub fn start(&mut self, replica: usize) {
+        self.start_with(replica, &[]);
     }
 
     /// Starts a replica with `flags` in addition to those of the cluster.
-    pub fn start_with(&mut self, which: usize, flags: &[&str]) {
-        assert_ne!(self.state(which), State::Running, "replica {which}");
-        let mut args = self.args(which);
+    pub fn start_with(&mut self, replica: usize, flags: &[&str]) {
+        assert_ne!(self.state(replica), State::Running, "replica {replica}");
+        let mut args = self.args(replica);
         args.extend(flags.iter().map(|&flag| flag.to_owned()));
-        let mut process = Process::new(PROGRAM, args, Some(self.log(which)));
+        let mut process = Process::new(PROGRAM, args, Some(self.log(replica)));
         process.start();
-        self.slots[which].process = Some(process);
+        self.slots[replica].process = Some(process);
     }
 
     /// Starts a new replica that joins the cluster formed by `members`. The caller must add the
     /// replica to the cluster's membership.
-    pub fn join(&mut self, which: usize, members: &[usize]) {
-        self.slots[which].initial_members = [members, &[which]].concat();
-        self.start(which);
+    pub fn join(&mut self, replica: usize, members: &[usize]) {
+        self.slots[replica].initial_members = [members, &[replica]].concat();
+        self.start(replica);
     }
 
     /// Kills a replica with SIGKILL.
-    pub fn kill(&mut self, which: usize) {
-        self.slots[which].process = None;
+    pub fn kill(&mut self, replica: usize) {
+        self.slots[replica].process = None;
     }
 
     /// Kills all replicas at once, and then waits for them to exit.
@@ -94,67 +94,67 @@ impl Replicas {
     }
 
     /// Returns the process of a replica that has been started.
-    pub fn process(&self, which: usize) -> &Process {
-        let process = self.slots[which].process.as_ref();
+    pub fn process(&self, replica: usize) -> &Process {
+        let process = self.slots[replica].process.as_ref();
         process.expect("replica should have been started")
     }
 
     /// Returns the state of a replica.
-    pub fn state(&mut self, which: usize) -> State {
-        let slot = &mut self.slots[which];
+    pub fn state(&mut self, replica: usize) -> State {
+        let slot = &mut self.slots[replica];
         let Some(process) = &mut slot.process else {
             return State::Down;
         };
         match process.exit_status() {
             None => State::Running,
             Some(status) if slot.is_leaving && status.success() => State::Down,
-            Some(status) => State::Ended(status),
+            Some(status) => State::Exited(status),
         }
     }
 
     /// Marks a replica as expected to exit because it is being removed from the cluster.
-    pub fn expect_removal(&mut self, which: usize) {
-        self.slots[which].is_leaving = true;
+    pub fn expect_removal(&mut self, replica: usize) {
+        self.slots[replica].is_leaving = true;
     }
 
     /// Returns the client address of a replica, as `host:port`.
-    pub fn client_address(&self, which: usize) -> String {
-        self.slots[which].addresses.client.to_string()
+    pub fn client_address(&self, replica: usize) -> String {
+        self.slots[replica].addresses.client.to_string()
     }
 
     /// Returns the peer address of a replica, as `host:port`.
-    pub fn peer_address(&self, which: usize) -> String {
-        self.slots[which].addresses.peer.to_string()
+    pub fn peer_address(&self, replica: usize) -> String {
+        self.slots[replica].addresses.peer.to_string()
     }
 
     /// Returns the data directory of a replica.
-    pub fn data_dir(&self, which: usize) -> PathBuf {
-        self.dir.join(name(which))
+    pub fn data_dir(&self, replica: usize) -> PathBuf {
+        self.dir.join(name(replica))
     }
 
     /// Returns the log file of a replica.
-    pub fn log(&self, which: usize) -> PathBuf {
-        self.dir.join(format!("{}.log", name(which)))
+    pub fn log(&self, replica: usize) -> PathBuf {
+        self.dir.join(format!("{}.log", name(replica)))
     }
 
-    fn args(&self, which: usize) -> Vec<String> {
+    fn args(&self, replica: usize) -> Vec<String> {
         let peer_url = |member: usize| format!("http://{}", self.peer_address(member));
-        let members = self.slots[which].initial_members.iter();
+        let members = self.slots[replica].initial_members.iter();
         let members = members.map(|&member| format!("{}={}", name(member), peer_url(member)));
         let member = MemberFlags {
-            client_url: &format!("http://{}", self.client_address(which)),
-            listen_peer_url: &peer_url(which),
-            advertise_peer_url: &peer_url(which),
+            client_url: &format!("http://{}", self.client_address(replica)),
+            listen_peer_url: &peer_url(replica),
+            advertise_peer_url: &peer_url(replica),
             initial_cluster: &members.collect::<Vec<_>>().join(","),
-            data_dir: &self.data_dir(which),
+            data_dir: &self.data_dir(replica),
         };
-        let mut args = member.after(&["serve", "--exit-with-stdin", "--name", &name(which)]);
-        args.extend((which >= COUNT).then(|| "--initial-cluster-state=existing".to_owned()));
+        let mut args = member.after(&["serve", "--exit-with-stdin", "--name", &name(replica)]);
+        args.extend((replica >= COUNT).then(|| "--initial-cluster-state=existing".to_owned()));
         args.extend_from_slice(&self.flags);
         args
     }
 }
 
-fn name(which: usize) -> String {
-    format!("m{which}")
+fn name(replica: usize) -> String {
+    format!("m{replica}")
 }

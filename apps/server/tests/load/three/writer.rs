@@ -77,8 +77,8 @@ impl Writer {
     }
 
     /// Enables or disables writes through a replica.
-    pub fn set_enabled(&self, which: usize, used: bool) {
-        let bit = 1 << which;
+    pub fn set_enabled(&self, replica: usize, used: bool) {
+        let bit = 1 << replica;
         if used {
             self.shared.used.fetch_or(bit, Ordering::Relaxed)
         } else {
@@ -121,13 +121,13 @@ impl Shared {
         let count = self.clients.len();
         let used = self.used.load(Ordering::Relaxed);
         let others = (1..count).map(|step| (at + step) % count);
-        let mut used = others.filter(|which| used & (1 << which) != 0);
+        let mut used = others.filter(|replica| used & (1 << replica) != 0);
         used.next().unwrap_or(at)
     }
 
-    fn note(&self, key: String, started_at: Instant, outcome: Outcome) {
+    fn record(&self, key: String, started_at: Instant, outcome: Outcome) {
         let mut record = self.record.lock();
-        record.ledger.note(key, outcome);
+        record.ledger.record(key, outcome);
         if !matches!(outcome, Outcome::Acknowledged { .. }) {
             return;
         }
@@ -145,17 +145,17 @@ impl Shared {
 /// failure.
 async fn write(shared: Arc<Shared>, mut at: usize) {
     let mut timeout = shared.timeout;
-    let mut stayed = 0_u64;
+    let mut writes = 0_u64;
     while !shared.stopping.load(Ordering::Relaxed) {
         let number = shared.next.fetch_add(1, Ordering::Relaxed);
         let key = format!("{}{number:08}", shared.prefix);
         let started_at = Instant::now();
         let outcome = shared.clients[at].put(&key, &value_of(&key), timeout).await;
-        shared.note(key, started_at, outcome);
+        shared.record(key, started_at, outcome);
         if let Outcome::Acknowledged { .. } = outcome {
             timeout = shared.timeout;
-            stayed += 1;
-            if stayed.is_multiple_of(WRITES_PER_REPLICA) {
+            writes += 1;
+            if writes.is_multiple_of(WRITES_PER_REPLICA) {
                 at = shared.after(at);
             }
             tokio::time::sleep(PAUSE).await;

@@ -20,8 +20,8 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Listener {
     watches: Watches,
     /// A watch on all keys, from which the expected events of the other watches are derived.
-    chronicle: Watches,
-    happened: Vec<Event>,
+    all_keys: Watches,
+    history: Vec<Event>,
     received: Vec<ReceivedEvents>,
     /// The revision of the last compaction.
     compacted: i64,
@@ -39,12 +39,12 @@ struct ReceivedEvents {
     is_too_late: bool,
     count: usize,
     /// The events received since the last comparison.
-    news: Vec<String>,
+    new_events: Vec<String>,
 }
 
 impl ReceivedEvents {
     /// Returns `true` if the watch must receive `event`.
-    fn wants(&self, event: &Event) -> bool {
+    fn matches(&self, event: &Event) -> bool {
         let kv = event.kv.as_ref().expect("event should have a key");
         let begin = if self.request.key.is_empty() {
             &[0]
@@ -60,21 +60,21 @@ impl ReceivedEvents {
         has_key && kv.mod_revision >= self.start && !self.request.filters.contains(&event.r#type)
     }
 
-    fn has_all(&self, happened: &[Event]) -> bool {
-        let wanted = || happened.iter().filter(|event| self.wants(event)).count();
-        !self.is_open || (!self.is_too_late && self.count >= wanted())
+    fn has_all(&self, history: &[Event]) -> bool {
+        let expected = || history.iter().filter(|event| self.matches(event)).count();
+        !self.is_open || (!self.is_too_late && self.count >= expected())
     }
 }
 
 impl Listener {
     pub async fn new(channels: [Channel; 2]) -> Self {
         let [first, second] = channels;
-        let mut chronicle = Watches::open(first).await;
-        chronicle.watch(watch("\0", "\0", 1)).await;
+        let mut all_keys = Watches::open(first).await;
+        all_keys.watch(watch("\0", "\0", 1)).await;
         Self {
-            chronicle,
+            all_keys,
             watches: Watches::open(second).await,
-            happened: Vec::new(),
+            history: Vec::new(),
             received: Vec::new(),
             compacted: 0,
         }
@@ -103,11 +103,11 @@ impl Listener {
         let create = RequestUnion::CreateRequest(request.clone());
         self.watches.send_request(create).await;
         let created = loop {
-            let answer = next(&mut self.watches).await?;
-            if answer.created {
-                break answer;
+            let response = next(&mut self.watches).await?;
+            if response.created {
+                break response;
             } else {
-                self.on_response(answer)
+                self.on_response(response)
             }
         };
         let revision = created.header.as_ref()?.revision;
@@ -122,7 +122,7 @@ impl Listener {
             is_open: !created.canceled,
             is_too_late: start < self.compacted,
             count: 0,
-            news: Vec::new(),
+            new_events: Vec::new(),
         });
         Some(created)
     }
@@ -140,73 +140,78 @@ impl Listener {
             .await;
         let is_open = |watch: &ReceivedEvents| watch.id == watch_id && watch.is_open;
         while self.received.iter().any(is_open) {
-            let Some(answer) = next(&mut self.watches).await else {
+            let Some(response) = next(&mut self.watches).await else {
                 return;
             };
-            self.on_response(answer);
+            self.on_response(response);
         }
     }
 
-    fn on_response(&mut self, answer: WatchResponse) {
-        let id = answer.watch_id;
+    fn on_response(&mut self, response: WatchResponse) {
+        let id = response.watch_id;
         let received = self
             .received
             .iter_mut()
             .find(|watch| watch.id == id && watch.is_open);
         let received =
-            received.unwrap_or_else(|| panic!("response for an unknown watch: {answer:?}"));
-        received.count += answer.events.len();
-        let events = answer.events.iter().map(|event| format!("{event:?}"));
-        received.news.extend(events);
-        if answer.canceled {
+            received.unwrap_or_else(|| panic!("response for an unknown watch: {response:?}"));
+        received.count += response.events.len();
+        let events = response.events.iter().map(|event| format!("{event:?}"));
+        received.new_events.extend(events);
+        if response.canceled {
             received.is_open = false;
-            let revision = answer.compact_revision;
-            let reason = answer.cancel_reason;
+            let revision = response.compact_revision;
+            let reason = response.cancel_reason;
             received
-                .news
+                .new_events
                 .push(format!("canceled ({revision}, {reason:?})"));
         }
     }
 
     /// Waits until all watches have caught up with revision `newest`, and returns their new events.
-    pub async fn settle(&mut self, newest: i64) -> Vec<String> {
+    pub async fn sync_watches(&mut self, newest: i64) -> Vec<String> {
         let last = |events: &[Event]| events.last()?.kv.as_ref().map(|kv| kv.mod_revision);
-        while last(&self.happened).unwrap_or(1) < newest {
-            let Some(answer) = next(&mut self.chronicle).await else {
+        while last(&self.history).unwrap_or(1) < newest {
+            let Some(response) = next(&mut self.all_keys).await else {
                 return vec![format!(
                     "the watch on all keys did not reach revision {newest}"
                 )];
             };
-            self.happened.extend(answer.events);
+            self.history.extend(response.events);
         }
         while !self
             .received
             .iter()
-            .all(|watch| watch.has_all(&self.happened))
+            .all(|watch| watch.has_all(&self.history))
         {
             match next(&mut self.watches).await {
-                Some(answer) => self.on_response(answer),
+                Some(response) => self.on_response(response),
                 None => break,
             }
         }
-        let with_news = self
+        let updated = self
             .received
             .iter_mut()
-            .filter(|watch| !watch.news.is_empty());
-        let told =
-            with_news.map(|watch| format!("watch {} received {}", watch.id, watch.news.join(", ")));
-        let told = told.collect();
+            .filter(|watch| !watch.new_events.is_empty());
+        let received = updated.map(|watch| {
+            format!(
+                "watch {} received {}",
+                watch.id,
+                watch.new_events.join(", ")
+            )
+        });
+        let received = received.collect();
         self.received
             .iter_mut()
-            .for_each(|watch| watch.news.clear());
-        told
+            .for_each(|watch| watch.new_events.clear());
+        received
     }
 }
 
 /// Returns the next response, or `None` on timeout.
 async fn next(watches: &mut Watches) -> Option<WatchResponse> {
-    let answer = timeout(WAIT_TIMEOUT, watches.answers.message())
+    let response = timeout(WAIT_TIMEOUT, watches.responses.message())
         .await
         .ok()?;
-    answer.expect("stream should continue")
+    response.expect("stream should continue")
 }

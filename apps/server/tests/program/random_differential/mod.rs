@@ -33,20 +33,20 @@ const STEPS_PER_LOOKUP: usize = 5;
 /// The number of concurrent scenarios, which spend most of their time waiting.
 const WORKERS: usize = 3;
 /// The time budget for shrinking a failure.
-const SHORTENING: Duration = Duration::from_secs(90);
+const SHRINK_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The first difference between the two servers' responses, and the steps that led to it.
 struct Difference {
     scenario: Vec<Step>,
-    theirs: Vec<String>,
-    mine: Vec<String>,
+    expected: Vec<String>,
+    actual: Vec<String>,
 }
 
 /// Runs a scenario against two new servers. `next` returns the next step, given the latest
 /// revision.
 fn run_scenario(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Option<Difference> {
     let etcd = Server::etcd(etcd);
-    let ours = Server::ours();
+    let ours = Server::single();
     timeouts::block_on(async {
         let (mut etcd, mut ours) = tokio::join!(Side::new(&etcd), Side::new(&ours));
         let mut scenario = Vec::new();
@@ -56,22 +56,22 @@ fn run_scenario(etcd: &Path, mut next: impl FnMut(i64) -> Option<Step>) -> Optio
                 newest = etcd.newest().await;
             }
             let step = next(newest);
-            let is_over = step.is_none();
-            let (theirs, mine) = match step {
+            let is_finished = step.is_none();
+            let (expected, actual) = match step {
                 Some(step) => {
                     scenario.push(step.clone());
-                    tokio::join!(etcd.answers(step.clone()), ours.answers(step))
+                    tokio::join!(etcd.responses(step.clone()), ours.responses(step))
                 }
-                None => tokio::join!(etcd.settle(), ours.settle()),
+                None => tokio::join!(etcd.sync_watches(), ours.sync_watches()),
             };
-            if theirs != mine {
+            if expected != actual {
                 return Some(Difference {
                     scenario,
-                    theirs,
-                    mine,
+                    expected,
+                    actual,
                 });
             }
-            if is_over {
+            if is_finished {
                 return None;
             }
         }
@@ -84,10 +84,10 @@ fn run_random(etcd: &Path, seed: u64) -> Option<Difference> {
         rng: Rng::with_seed(seed),
         newest: 0,
     };
-    let mut left = STEPS;
+    let mut remaining = STEPS;
     run_scenario(etcd, |newest| {
         generate.newest = newest;
-        left = left.checked_sub(1)?;
+        remaining = remaining.checked_sub(1)?;
         Some(generate.step())
     })
 }
@@ -124,13 +124,13 @@ fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
     let started_at = Instant::now();
     let first = difference.scenario.clone();
     let mut fails = |scenario: &[Step]| {
-        if started_at.elapsed() > SHORTENING {
+        if started_at.elapsed() > SHRINK_TIMEOUT {
             return false;
         }
-        let again = rerun(etcd, scenario);
-        let fails = again.is_some();
-        if let Some(again) = again {
-            difference = again;
+        let reproduced = rerun(etcd, scenario);
+        let fails = reproduced.is_some();
+        if let Some(reproduced) = reproduced {
+            difference = reproduced;
         }
         fails
     };
@@ -138,11 +138,11 @@ fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
     simplify(short, Step::simpler, &mut fails);
     let Difference {
         scenario,
-        theirs,
-        mine,
+        expected,
+        actual,
     } = difference;
-    let only = |these: &[String], others: &[String]| {
-        let only: Vec<&str> = { these.iter() }
+    let only = |lines: &[String], others: &[String]| {
+        let only: Vec<&str> = { lines.iter() }
             .filter(|line| !others.contains(line))
             .map(|line| &line[..])
             .collect();
@@ -153,7 +153,7 @@ fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
         "the responses to the last of these steps differ:\n{}\netcd: {}\nours: {}\nto reproduce: \
          {SEED}={seed} {COUNT}=1 apps/run-tests --test program random_differential",
         scenario.join("\n"),
-        only(&theirs, &mine),
-        only(&mine, &theirs)
+        only(&expected, &actual),
+        only(&actual, &expected)
     )
 }

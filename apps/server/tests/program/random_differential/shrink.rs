@@ -30,10 +30,10 @@ pub fn simplify<T: Clone>(
     simpler: impl Fn(&T) -> Vec<T>,
     mut fails: impl FnMut(&[T]) -> bool,
 ) -> Vec<T> {
-    for place in 0..scenario.len() {
-        while let Some(simpler) = simpler(&scenario[place]).into_iter().find_map(|item| {
+    for index in 0..scenario.len() {
+        while let Some(simpler) = simpler(&scenario[index]).into_iter().find_map(|item| {
             let mut scenario = scenario.clone();
-            scenario[place] = item;
+            scenario[index] = item;
             fails(&scenario).then_some(scenario)
         }) {
             scenario = simpler;
@@ -44,14 +44,14 @@ pub fn simplify<T: Clone>(
 
 #[test]
 fn shrinking_keeps_only_required_steps() {
-    let needs = |scenario: &[i32]| [17, 18, 60].iter().all(|step| scenario.contains(step));
-    assert_eq!(shrink((0..100).collect(), needs), [17, 18, 60]);
+    let fails = |scenario: &[i32]| [17, 18, 60].iter().all(|step| scenario.contains(step));
+    assert_eq!(shrink((0..100).collect(), fails), [17, 18, 60]);
     assert!(shrink(vec![1, 2, 3], |_| true).is_empty());
 }
 
 #[test]
 fn steps_are_simplified_while_failure_persists() {
     let simpler = |item: &i32| (*item > 0).then(|| item - 1).into_iter().collect();
-    let needs = |scenario: &[i32]| scenario[0] >= 3 && scenario[1] >= 5;
-    assert_eq!(simplify(vec![9, 9, 9], simpler, needs), [3, 5, 0]);
+    let fails = |scenario: &[i32]| scenario[0] >= 3 && scenario[1] >= 5;
+    assert_eq!(simplify(vec![9, 9, 9], simpler, fails), [3, 5, 0]);
 }

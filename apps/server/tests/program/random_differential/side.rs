@@ -35,26 +35,26 @@ impl Side {
             key: "\0".into(),
             ..RangeRequest::default()
         };
-        let answer = self
+        let response = self
             .kv
             .range(any)
             .await
             .expect("read should succeed")
             .into_inner();
-        answer
+        response
             .header
             .expect("response should have a header")
             .revision
     }
 
     /// Waits until all watches have caught up, and returns their new events.
-    pub async fn settle(&mut self) -> Vec<String> {
+    pub async fn sync_watches(&mut self) -> Vec<String> {
         let newest = self.newest().await;
-        self.listener.settle(newest).await
+        self.listener.sync_watches(newest).await
     }
 
     /// Returns the responses to a step, without the fields that differ between servers.
-    pub async fn answers(&mut self, step: Step) -> Vec<String> {
+    pub async fn responses(&mut self, step: Step) -> Vec<String> {
         let mut transcript = Transcript::default();
         match step {
             Step::Range(request) => transcript.record("range", self.kv.range(request).await),
@@ -66,7 +66,7 @@ impl Side {
             Step::Compact(request) => {
                 // Whether a compaction cancels a lagging watch is nondeterministic, so wait for all
                 // watches to catch up first.
-                transcript.answers = self.settle().await;
+                transcript.responses = self.sync_watches().await;
                 self.listener.end_silent().await;
                 let compacted = self.kv.compact(request).await;
                 if compacted.is_ok() {
@@ -82,19 +82,19 @@ impl Side {
             }
             Step::KeepAlive(request) => {
                 let request = tokio_stream::iter([request]);
-                let alive = self.lease.lease_keep_alive(request).await;
-                let mut alive = alive.expect("request should succeed").into_inner();
-                transcript.record("keep alive", alive.message().await.map(Response::new));
+                let renewals = self.lease.lease_keep_alive(request).await;
+                let mut renewals = renewals.expect("request should succeed").into_inner();
+                transcript.record("keep alive", renewals.message().await.map(Response::new));
             }
             Step::TimeToLive(request) => {
-                let mut left = self.lease.lease_time_to_live(request).await;
-                if let Ok(left) = &mut left {
-                    let left = left.get_mut();
-                    left.ttl = left.ttl.min(0);
+                let mut remaining = self.lease.lease_time_to_live(request).await;
+                if let Ok(remaining) = &mut remaining {
+                    let remaining = remaining.get_mut();
+                    remaining.ttl = remaining.ttl.min(0);
                     // etcd returns the keys in arbitrary order.
-                    left.keys.sort_unstable();
+                    remaining.keys.sort_unstable();
                 }
-                transcript.record("time to live", left);
+                transcript.record("time to live", remaining);
             }
             Step::Leases => {
                 let mut leases = self.lease.lease_leases(LeaseLeasesRequest {}).await;
@@ -110,10 +110,10 @@ impl Side {
                 transcript.record("watch", created.map(Response::new));
             }
             Step::Cancel(id) => {
-                transcript.answers = self.settle().await;
+                transcript.responses = self.sync_watches().await;
                 self.listener.cancel(id).await;
             }
         }
-        transcript.answers
+        transcript.responses
     }
 }

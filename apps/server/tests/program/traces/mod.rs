@@ -12,10 +12,10 @@ use crate::common::timeouts::block_on;
 use crate::common::{Server, free_port};
 use collector::{Collector, attribute};
 
-const ON: &str = "--enable-distributed-tracing";
+const ENABLE: &str = "--enable-distributed-tracing";
 const ALL: &str = "--distributed-tracing-sampling-rate=1000000";
 /// Exports spans after 20 ms instead of five seconds.
-const HURRIED: &str = "OTEL_BSP_SCHEDULE_DELAY=20";
+const SHORT_EXPORT_DELAY: &str = "OTEL_BSP_SCHEDULE_DELAY=20";
 /// The ID of the client's span.
 const PARENT: u64 = 7;
 
@@ -40,7 +40,7 @@ async fn ready(server: &Server) {
 
 /// Starts three servers and returns them with the leader first.
 async fn three(address: &str) -> Vec<Server> {
-    let mut servers = Server::three_with(&[ON, address]);
+    let mut servers = Server::three_with(&[ENABLE, address]);
     for server in &servers {
         ready(server).await;
     }
@@ -58,7 +58,7 @@ fn pause(server: &Server) {
 fn put_is_traced_as_one_span() {
     block_on(async {
         let (collector, address) = Collector::start(0);
-        let server = Server::ours_in(&[HURRIED], &[ON, &address]);
+        let server = Server::single_with_env(&[SHORT_EXPORT_DELAY], &[ENABLE, &address]);
         ready(&server).await;
         put(&server, Some((1, true)))
             .await
@@ -100,7 +100,8 @@ fn client_sampling_decision_overrides_sampling_rate() {
         ] {
             let (collector, address) = Collector::start(0);
             let instance = "ETCD_EXPERIMENTAL_DISTRIBUTED_TRACING_INSTANCE_ID=one";
-            let server = Server::ours_in(&[HURRIED, instance], &[ON, &address, rate]);
+            let server =
+                Server::single_with_env(&[SHORT_EXPORT_DELAY, instance], &[ENABLE, &address, rate]);
             ready(&server).await;
             put(&server, Some((1, false)))
                 .await
@@ -128,8 +129,9 @@ fn unreachable_collector_warns_once_and_fails_no_requests() {
     block_on(async {
         let port = free_port();
         let address = format!("--distributed-tracing-address=127.0.0.1:{port}");
-        let one_by_one = "OTEL_BSP_MAX_EXPORT_BATCH_SIZE=1";
-        let mut server = Server::ours_in(&[HURRIED, one_by_one], &[ON, &address, ALL]);
+        let no_batching = "OTEL_BSP_MAX_EXPORT_BATCH_SIZE=1";
+        let mut server =
+            Server::single_with_env(&[SHORT_EXPORT_DELAY, no_batching], &[ENABLE, &address, ALL]);
         ready(&server).await;
         for _ in 0..20 {
             put(&server, None)
@@ -157,7 +159,8 @@ fn hanging_collector_blocks_neither_requests_nor_shutdown() {
             .expect("listener should have an address");
         let address = format!("--distributed-tracing-address={address}");
         let small = "OTEL_BSP_MAX_QUEUE_SIZE=16";
-        let mut server = Server::ours_in(&[HURRIED, small], &[ON, &address, ALL]);
+        let mut server =
+            Server::single_with_env(&[SHORT_EXPORT_DELAY, small], &[ENABLE, &address, ALL]);
         ready(&server).await;
         let _held = silent.accept().await.expect("exporter should connect");
         for _ in 0..20 {

@@ -11,59 +11,59 @@ use serde_json::{Value, json};
 use super::{ClientError, OutputFormat, Printer, json};
 
 impl Printer {
-    pub fn lease_granted(&mut self, answer: &LeaseGrantResponse) -> Result<(), ClientError> {
-        let LeaseGrantResponse { id, ttl, error, .. } = answer;
+    pub fn lease_granted(&mut self, response: &LeaseGrantResponse) -> Result<(), ClientError> {
+        let LeaseGrantResponse { id, ttl, error, .. } = response;
         let text = format!("lease {id:016x} granted with TTL({ttl}s)");
         let fields = json!({"ID": id, "TTL": ttl, "Error": error});
-        self.text_or_json(&text, || merge_header(&answer.header, fields))
+        self.text_or_json(&text, || merge_header(&response.header, fields))
     }
 
     pub fn lease_time_to_live(
         &mut self,
-        answer: &LeaseTimeToLiveResponse,
+        response: &LeaseTimeToLiveResponse,
         with_keys: bool,
     ) -> Result<(), ClientError> {
-        let id = answer.id;
-        let ttl = answer.ttl;
-        let granted = answer.granted_ttl;
+        let id = response.id;
+        let ttl = response.ttl;
+        let granted = response.granted_ttl;
         let text = match (ttl, granted) {
             (-1, 0) => format!("lease {id:016x} already expired"),
             _ => format!("lease {id:016x} granted with TTL({granted}s), remaining({ttl}s)"),
         };
         let mut text = text.into_bytes();
         if with_keys && ttl != -1 {
-            let keys = answer.keys.join(&b' ');
+            let keys = response.keys.join(&b' ');
             text.extend([b", attached keys([", &keys[..], b"])"].concat());
         }
         self.text_or_json(&text, || {
-            let described = json::answer("LeaseTimeToLiveResponse", answer);
+            let dynamic = json::response("LeaseTimeToLiveResponse", response);
             // Go encodes a nil slice as null.
-            let keys = described.get("keys");
+            let keys = dynamic.get("keys");
             let fields = json!({"id": id, "ttl": ttl, "granted-ttl": granted, "keys": keys});
-            merge_header(&answer.header, fields)
+            merge_header(&response.header, fields)
         })
     }
 
-    pub fn leases(&mut self, answer: &LeaseLeasesResponse) -> Result<(), ClientError> {
-        let leases = answer.leases.iter();
-        let mut text = format!("found {} leases", answer.leases.len());
+    pub fn leases(&mut self, response: &LeaseLeasesResponse) -> Result<(), ClientError> {
+        let leases = response.leases.iter();
+        let mut text = format!("found {} leases", response.leases.len());
         text.extend(leases.clone().map(|lease| format!("\n{:016x}", lease.id)));
         let leases: Value = leases.map(|lease| json!({"id": lease.id})).collect();
         self.text_or_json(&text, || {
-            merge_header(&answer.header, json!({"leases": leases}))
+            merge_header(&response.header, json!({"leases": leases}))
         })
     }
 
-    pub fn lease_kept(&mut self, answer: &LeaseKeepAliveResponse) -> Result<(), ClientError> {
-        let LeaseKeepAliveResponse { id, ttl, .. } = answer;
+    pub fn lease_renewed(&mut self, response: &LeaseKeepAliveResponse) -> Result<(), ClientError> {
+        let LeaseKeepAliveResponse { id, ttl, .. } = response;
         let text = format!("lease {id:016x} keepalived with TTL({ttl})");
         self.text_or_json(&text, || {
-            merge_header(&answer.header, json!({"ID": id, "TTL": ttl}))
+            merge_header(&response.header, json!({"ID": id, "TTL": ttl}))
         })
     }
 
     /// Reports that a lease has expired or was revoked. Like etcdctl, prints nothing in JSON mode.
-    pub fn lease_ended(&mut self, id: i64) -> Result<(), ClientError> {
+    pub fn lease_expired(&mut self, id: i64) -> Result<(), ClientError> {
         match self.format {
             OutputFormat::Simple => Ok(writeln!(self.out, "lease {id:016x} expired or revoked.")?),
             _ => Ok(()),
@@ -73,9 +73,9 @@ impl Printer {
 
 /// Merges the header's fields and `fields` into one object, to match the Go client's lease types.
 fn merge_header(header: &Option<ResponseHeader>, fields: Value) -> Value {
-    let mut all = json::header(header);
-    if let (Value::Object(all), Value::Object(fields)) = (&mut all, fields) {
-        all.extend(fields);
+    let mut merged = json::header(header);
+    if let (Value::Object(merged), Value::Object(fields)) = (&mut merged, fields) {
+        merged.extend(fields);
     }
-    all
+    merged
 }

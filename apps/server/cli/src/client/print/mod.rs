@@ -52,36 +52,38 @@ impl Printer {
         }
     }
 
-    pub fn put(&mut self, answer: &PutResponse) -> Result<(), ClientError> {
+    pub fn put(&mut self, response: &PutResponse) -> Result<(), ClientError> {
         match self.format {
-            OutputFormat::Simple => Ok(self.simple_put(answer)?),
-            OutputFormat::Json => self.json(&json::answer("PutResponse", answer)),
+            OutputFormat::Simple => Ok(self.simple_put(response)?),
+            OutputFormat::Json => self.json(&json::response("PutResponse", response)),
             OutputFormat::Table => no_table(),
         }
     }
 
-    pub fn get(&mut self, answer: &RangeResponse) -> Result<(), ClientError> {
+    pub fn get(&mut self, response: &RangeResponse) -> Result<(), ClientError> {
         match self.format {
-            OutputFormat::Simple if self.count_only => Ok(writeln!(self.out, "{}", answer.count)?),
-            OutputFormat::Simple => Ok(self.simple_get(answer)?),
-            OutputFormat::Json => self.json(&json::answer("RangeResponse", answer)),
+            OutputFormat::Simple if self.count_only => {
+                Ok(writeln!(self.out, "{}", response.count)?)
+            }
+            OutputFormat::Simple => Ok(self.simple_get(response)?),
+            OutputFormat::Json => self.json(&json::response("RangeResponse", response)),
             OutputFormat::Table => no_table(),
         }
     }
 
-    pub fn del(&mut self, answer: &DeleteRangeResponse) -> Result<(), ClientError> {
+    pub fn del(&mut self, response: &DeleteRangeResponse) -> Result<(), ClientError> {
         match self.format {
-            OutputFormat::Simple => Ok(self.simple_del(answer)?),
-            OutputFormat::Json => self.json(&json::answer("DeleteRangeResponse", answer)),
+            OutputFormat::Simple => Ok(self.simple_del(response)?),
+            OutputFormat::Json => self.json(&json::response("DeleteRangeResponse", response)),
             OutputFormat::Table => no_table(),
         }
     }
 
     /// Prints the events of a watch.
-    pub fn watch(&mut self, answer: &WatchResponse) -> Result<(), ClientError> {
+    pub fn watch(&mut self, response: &WatchResponse) -> Result<(), ClientError> {
         match self.format {
-            OutputFormat::Simple => Ok(self.simple_watch(answer)?),
-            OutputFormat::Json => self.json(&json::watch(answer)),
+            OutputFormat::Simple => Ok(self.simple_watch(response)?),
+            OutputFormat::Json => self.json(&json::watch(response)),
             OutputFormat::Table => no_table(),
         }
     }
@@ -90,9 +92,9 @@ impl Printer {
         Ok(writeln!(self.out, "progress notify: {revision}")?)
     }
 
-    pub fn status(&mut self, answers: &[(String, StatusResponse)]) -> Result<(), ClientError> {
-        let row = |(endpoint, answer): &(String, StatusResponse)| {
-            (status_row(endpoint, answer), answer.is_witness)
+    pub fn status(&mut self, responses: &[(String, StatusResponse)]) -> Result<(), ClientError> {
+        let row = |(endpoint, response): &(String, StatusResponse)| {
+            (status_row(endpoint, response), response.is_witness)
         };
         let titles = [
             "ENDPOINT",
@@ -106,7 +108,9 @@ impl Printer {
             "RAFT APPLIED INDEX",
             "ERRORS",
         ];
-        self.rows(&titles, answers.iter().map(row), || json::status(answers))
+        self.rows(&titles, responses.iter().map(row), || {
+            json::status(responses)
+        })
     }
 
     pub fn health(&mut self, healthy: &[(String, Duration)]) -> Result<(), ClientError> {
@@ -124,12 +128,12 @@ impl Printer {
         self.rows(&titles, healthy.iter().map(row), || json::health(healthy))
     }
 
-    pub fn hashes(&mut self, answers: &[(String, HashKvResponse)]) -> Result<(), ClientError> {
-        let row = |(endpoint, answer): &(String, HashKvResponse)| {
-            (vec![endpoint.clone(), answer.hash.to_string()], false)
+    pub fn hashes(&mut self, responses: &[(String, HashKvResponse)]) -> Result<(), ClientError> {
+        let row = |(endpoint, response): &(String, HashKvResponse)| {
+            (vec![endpoint.clone(), response.hash.to_string()], false)
         };
-        let rows = answers.iter().map(row);
-        self.rows(&["ENDPOINT", "HASH"], rows, || json::hashes(answers))
+        let rows = responses.iter().map(row);
+        self.rows(&["ENDPOINT", "HASH"], rows, || json::hashes(responses))
     }
 
     pub fn alarms(&mut self, alarms: &[AlarmMember]) -> Result<(), ClientError> {
@@ -156,7 +160,7 @@ impl Printer {
         Ok(writeln!(self.out, "{text}[{endpoint}]")?)
     }
 
-    pub fn members(&mut self, answer: &MemberListResponse) -> Result<(), ClientError> {
+    pub fn members(&mut self, response: &MemberListResponse) -> Result<(), ClientError> {
         let row = |member: &Member| {
             let state = if member.name.is_empty() {
                 "unstarted"
@@ -181,8 +185,8 @@ impl Printer {
             "CLIENT ADDRS",
             "IS LEARNER",
         ];
-        self.rows(&titles, answer.members.iter().map(row), || {
-            json::answer("MemberListResponse", answer)
+        self.rows(&titles, response.members.iter().map(row), || {
+            json::response("MemberListResponse", response)
         })
     }
 
@@ -190,11 +194,11 @@ impl Printer {
     pub fn member_added(
         &mut self,
         name: &str,
-        answer: &MemberAddResponse,
+        response: &MemberAddResponse,
     ) -> Result<(), ClientError> {
         match self.format {
-            OutputFormat::Simple => Ok(self.simple_member_added(name, answer)?),
-            OutputFormat::Json => self.json(&json::answer("MemberAddResponse", answer)),
+            OutputFormat::Simple => Ok(self.simple_member_added(name, response)?),
+            OutputFormat::Json => self.json(&json::response("MemberAddResponse", response)),
             OutputFormat::Table => no_table(),
         }
     }
@@ -202,7 +206,7 @@ impl Printer {
     pub fn member_changed(
         &mut self,
         id: u64,
-        what: &str,
+        action: &str,
         header: &Option<ResponseHeader>,
         members: &[Member],
     ) -> Result<(), ClientError> {
@@ -210,9 +214,9 @@ impl Printer {
         match self.format {
             OutputFormat::Simple => Ok(writeln!(
                 self.out,
-                "Member {id:16x} {what} cluster {cluster:16x}"
+                "Member {id:16x} {action} cluster {cluster:16x}"
             )?),
-            OutputFormat::Json => self.json(&json::answer(
+            OutputFormat::Json => self.json(&json::response(
                 "MemberListResponse",
                 &MemberListResponse {
                     header: *header,
@@ -230,11 +234,11 @@ impl Printer {
         )?)
     }
 
-    pub fn timing(&mut self, answer: &TimingResponse) -> Result<(), ClientError> {
-        let of = |nanos: u64| Duration::from_nanos(nanos);
-        let heartbeat = of(answer.heartbeat_ns);
-        let election = of(answer.election_ns);
-        let scope = if answer.agreed {
+    pub fn timing(&mut self, response: &TimingResponse) -> Result<(), ClientError> {
+        let header = |nanos: u64| Duration::from_nanos(nanos);
+        let heartbeat = header(response.heartbeat_ns);
+        let election = header(response.election_ns);
+        let scope = if response.agreed {
             "all replicas"
         } else {
             "from this replica's flags; no cluster-wide setting"
@@ -244,25 +248,28 @@ impl Printer {
                 self.out,
                 "heartbeat {heartbeat:?}, election {election:?} ({scope})"
             )?),
-            OutputFormat::Json => self.json(&json::timing(answer)),
+            OutputFormat::Json => self.json(&json::timing(response)),
             OutputFormat::Table => no_table(),
         }
     }
 
-    fn simple_member_added(&mut self, name: &str, answer: &MemberAddResponse) -> io::Result<()> {
-        let cluster = answer.header.as_ref().map_or(0, |header| header.cluster_id);
-        let added = answer.member.clone().unwrap_or_default();
-        let part = match (added.is_witness, added.is_learner) {
+    fn simple_member_added(&mut self, name: &str, response: &MemberAddResponse) -> io::Result<()> {
+        let cluster = response
+            .header
+            .as_ref()
+            .map_or(0, |header| header.cluster_id);
+        let added = response.member.clone().unwrap_or_default();
+        let role = match (added.is_witness, added.is_learner) {
             (true, _) => " as witness",
             (_, true) => " as learner",
             _ => "",
         };
         writeln!(
             self.out,
-            "Member {:16x} added{part} to cluster {cluster:16x}",
+            "Member {:16x} added{role} to cluster {cluster:16x}",
             added.id
         )?;
-        let called = |member: &Member| {
+        let name_of = |member: &Member| {
             if member.id == added.id {
                 name.to_owned()
             } else {
@@ -270,17 +277,21 @@ impl Printer {
             }
         };
         let urls = |member: &Member| {
-            let named = member
+            let entries = member
                 .peer_ur_ls
                 .iter()
-                .map(|url| format!("{}={url}", called(member)));
-            named.collect::<Vec<_>>().join(",")
+                .map(|url| format!("{}={url}", name_of(member)));
+            entries.collect::<Vec<_>>().join(",")
         };
-        let all: Vec<String> = answer.members.iter().map(urls).collect();
+        let initial_cluster: Vec<String> = response.members.iter().map(urls).collect();
         writeln!(self.out, "\nETCD_NAME={name:?}")?;
-        writeln!(self.out, "ETCD_INITIAL_CLUSTER={:?}", all.join(","))?;
-        let own = added.peer_ur_ls.join(",");
-        writeln!(self.out, "ETCD_INITIAL_ADVERTISE_PEER_URLS={own:?}")?;
+        writeln!(
+            self.out,
+            "ETCD_INITIAL_CLUSTER={:?}",
+            initial_cluster.join(",")
+        )?;
+        let peer_urls = added.peer_ur_ls.join(",");
+        writeln!(self.out, "ETCD_INITIAL_ADVERTISE_PEER_URLS={peer_urls:?}")?;
         writeln!(self.out, "ETCD_INITIAL_CLUSTER_STATE=\"existing\"")?;
         if added.is_witness {
             writeln!(self.out, "LITTLE_RAFT_WITNESS=\"true\"")
@@ -345,17 +356,20 @@ impl Printer {
         Ok(writeln!(self.out, "{value}")?)
     }
 
-    fn simple_put(&mut self, answer: &PutResponse) -> io::Result<()> {
+    fn simple_put(&mut self, response: &PutResponse) -> io::Result<()> {
         writeln!(self.out, "OK")?;
-        answer.prev_kv.iter().try_for_each(|kv| self.key_value(kv))
+        response
+            .prev_kv
+            .iter()
+            .try_for_each(|kv| self.key_value(kv))
     }
 
-    fn simple_get(&mut self, answer: &RangeResponse) -> io::Result<()> {
-        answer.kvs.iter().try_for_each(|kv| self.key_value(kv))
+    fn simple_get(&mut self, response: &RangeResponse) -> io::Result<()> {
+        response.kvs.iter().try_for_each(|kv| self.key_value(kv))
     }
 
-    fn simple_watch(&mut self, answer: &WatchResponse) -> io::Result<()> {
-        for event in &answer.events {
+    fn simple_watch(&mut self, response: &WatchResponse) -> io::Result<()> {
+        for event in &response.events {
             writeln!(self.out, "{}", event_type(event))?;
             let kvs = event.prev_kv.iter().chain(&event.kv);
             kvs.into_iter().try_for_each(|kv| self.key_value(kv))?;
@@ -363,9 +377,12 @@ impl Printer {
         Ok(())
     }
 
-    fn simple_del(&mut self, answer: &DeleteRangeResponse) -> io::Result<()> {
-        writeln!(self.out, "{}", answer.deleted)?;
-        answer.prev_kvs.iter().try_for_each(|kv| self.key_value(kv))
+    fn simple_del(&mut self, response: &DeleteRangeResponse) -> io::Result<()> {
+        writeln!(self.out, "{}", response.deleted)?;
+        response
+            .prev_kvs
+            .iter()
+            .try_for_each(|kv| self.key_value(kv))
     }
 
     fn key_value(&mut self, kv: &KeyValue) -> io::Result<()> {
@@ -396,19 +413,22 @@ fn no_table() -> Result<(), ClientError> {
     ))
 }
 
-fn status_row(endpoint: &str, answer: &StatusResponse) -> Vec<String> {
-    let member = answer.header.as_ref().map_or(0, |header| header.member_id);
+fn status_row(endpoint: &str, response: &StatusResponse) -> Vec<String> {
+    let member = response
+        .header
+        .as_ref()
+        .map_or(0, |header| header.member_id);
     vec![
         endpoint.into(),
         format!("{member:x}"),
-        answer.version.clone(),
-        size(answer.db_size),
-        (answer.leader == member && member != 0).to_string(),
-        answer.is_learner.to_string(),
-        answer.raft_term.to_string(),
-        answer.raft_index.to_string(),
-        answer.raft_applied_index.to_string(),
-        answer.errors.join(", "),
+        response.version.clone(),
+        size(response.db_size),
+        (response.leader == member && member != 0).to_string(),
+        response.is_learner.to_string(),
+        response.raft_term.to_string(),
+        response.raft_index.to_string(),
+        response.raft_applied_index.to_string(),
+        response.errors.join(", "),
     ]
 }
 
