@@ -7,7 +7,7 @@
 
 #[path = "../common/mod.rs"]
 mod common;
-mod side;
+mod target;
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tonic::Streaming;
 
 use common::{compare, key};
-use side::Target;
+use target::Target;
 
 /// The number of connections shared by all clients.
 const CONNECTIONS: usize = 16;
@@ -127,7 +127,7 @@ async fn open(
         opening.spawn(async move {
             let mut opened = Vec::new();
             for number in (connection..count).step_by(CONNECTIONS) {
-                opened.push(side::watch(client.clone(), range(number)).await);
+                opened.push(target::watch(client.clone(), range(number)).await);
             }
             opened
         });

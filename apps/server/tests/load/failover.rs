@@ -10,9 +10,9 @@ use tokio::task::JoinSet;
 use tonic::Status;
 use tonic::transport::Channel;
 
+use crate::cluster::TestCluster;
+use crate::cluster::replicas::COUNT;
 use crate::concurrency::block_on;
-use crate::three::TestCluster;
-use crate::three::replicas::COUNT;
 
 const KILLS: usize = 3;
 const CLIENTS: usize = 16;

@@ -9,10 +9,10 @@ use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_launcher::client::Outcome;
 use tonic::Code;
 
+use crate::cluster::TestCluster;
+use crate::cluster::replicas::COUNT;
 use crate::common::tmpfs::Disk;
 use crate::concurrency::block_on;
-use crate::three::TestCluster;
-use crate::three::replicas::COUNT;
 
 #[test]
 fn leader_with_full_disk_transfers_leadership_and_recovers() {

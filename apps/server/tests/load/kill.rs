@@ -8,10 +8,10 @@ use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_launcher::client::Outcome;
 use tonic::Code;
 
+use crate::cluster::ledger::value_of;
+use crate::cluster::replicas::COUNT;
+use crate::cluster::{FAST_FAILOVER, TestCluster};
 use crate::concurrency::block_on;
-use crate::three::ledger::value_of;
-use crate::three::replicas::COUNT;
-use crate::three::{FAST_FAILOVER, TestCluster};
 
 const CYCLES: usize = 20;
 const LANES: usize = 8;

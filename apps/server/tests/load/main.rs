@@ -4,6 +4,7 @@
 // Some imports and helpers are used only by tests that need Linux.
 #![cfg_attr(not(target_os = "linux"), allow(unused_imports, dead_code))]
 
+mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 mod concurrency;
@@ -15,7 +16,6 @@ mod progress;
 mod reconfigure;
 mod renewals;
 mod slow_watchers;
-mod three;
 mod unknown_peers;
-mod unread;
+mod unread_responses;
 mod watch_failover;

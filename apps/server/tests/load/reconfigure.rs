@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use crate::cluster::change::Change;
+use crate::cluster::replicas::{COUNT, SLOTS, State};
+use crate::cluster::writer::Writer;
+use crate::cluster::{FAST_FAILOVER, TestCluster};
 use crate::concurrency::block_on;
-use crate::three::change::Change;
-use crate::three::replicas::{COUNT, SLOTS, State};
-use crate::three::writer::Writer;
-use crate::three::{FAST_FAILOVER, TestCluster};
 
 const LANES: usize = 8;
 const KILLS: usize = 20;

@@ -7,9 +7,9 @@ use littleraft_api::etcdserverpb::{
 use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;
 
+use crate::cluster::TestCluster;
+use crate::cluster::replicas::COUNT;
 use crate::concurrency::block_on;
-use crate::three::TestCluster;
-use crate::three::replicas::COUNT;
 
 const LEASES: i64 = 3000;
 const TTL: i64 = 3600;

@@ -11,12 +11,12 @@ use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_api::mvccpb::KeyValue;
 use tonic::{Code, Status};
 
+use crate::cluster::TestCluster;
+use crate::cluster::ledger::Ledger;
+use crate::cluster::replicas::COUNT;
+use crate::cluster::writer::Writer;
 use crate::common::{PROGRAM, Server, disable_elections, free_url};
 use crate::concurrency::block_on;
-use crate::three::TestCluster;
-use crate::three::ledger::Ledger;
-use crate::three::replicas::COUNT;
-use crate::three::writer::Writer;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 

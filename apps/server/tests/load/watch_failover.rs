@@ -14,10 +14,10 @@ use littleraft_launcher::client::{Client, Outcome};
 use tokio::task::JoinHandle;
 use tonic::Status;
 
+use crate::cluster::replicas::COUNT;
+use crate::cluster::{FAST_FAILOVER, TestCluster};
 use crate::common::watches::{Watches, watch};
 use crate::concurrency::block_on;
-use crate::three::replicas::COUNT;
-use crate::three::{FAST_FAILOVER, TestCluster};
 
 const PREFIX: &str = "key/";
 const END: &str = "key0";

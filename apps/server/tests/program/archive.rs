@@ -15,7 +15,7 @@ use crate::accounts::{Accounts, ROOT};
 use crate::backup::{identity, logged, remove_data};
 use crate::common::{PROGRAM, Server, free_port, http, temp_dir};
 use crate::ctl::{after, retry, revision};
-use crate::page::frames;
+use crate::dashboard::frames;
 
 const BUMP: i64 = 1_000_000_000;
 

@@ -7,7 +7,7 @@ use crate::cluster::leader;
 use crate::common::Server;
 use crate::common::timeouts::block_on;
 use crate::ctl::{ctl, retry};
-use crate::flushed::strace;
+use crate::fsync::strace;
 
 #[test]
 fn logs_explain_election_caused_by_slow_sync() {

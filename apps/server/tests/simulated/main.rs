@@ -11,7 +11,7 @@
 #![allow(missing_docs)]
 
 mod commands;
-mod known;
+mod known_states;
 mod model;
 mod watchers;
 
@@ -38,7 +38,7 @@ use littleraft_sim::{Chance, LeaderTasks, Passed, SimDisk, Simulation};
 use littleraft_wal::{Disk, DiskFile};
 use prost::Message;
 
-use crate::known::KnownStates;
+use crate::known_states::KnownStates;
 use crate::model::{Model, Outcome};
 use crate::watchers::Watchers;
 

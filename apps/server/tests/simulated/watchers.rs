@@ -16,7 +16,7 @@ use littleraft_server::watch::{EventFollower, Hub};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 
-use crate::known::KnownStates;
+use crate::known_states::KnownStates;
 use crate::model::Model;
 
 /// For each watcher, the key range and the number of commits between two reads. A watcher that

@@ -10,11 +10,11 @@ use clap::{Args, Subcommand, ValueEnum};
 use littleraft_api::etcdserverpb::range_request;
 
 use super::credentials::Credentials;
-use super::lease_calls::LeaseCommand;
-use super::maintenance_calls::{AlarmCommand, CompactionArgs, EndpointCommand};
+use super::lease::LeaseCommand;
+use super::maintenance::{AlarmCommand, CompactionArgs, EndpointCommand};
 use super::member_args::{IdArgs, MemberCommand, TimingCommand};
 use super::tls::TlsArgs;
-use super::watch_calls::WatchArgs;
+use super::watch::WatchArgs;
 use super::{ClientError, DeleteRangeRequest, PutRequest, RangeRequest};
 use crate::times::seconds;
 

@@ -1,21 +1,21 @@
 //! The client commands. Their arguments and output match etcdctl's.
 
 mod args;
-mod backup_calls;
-mod calls;
+mod backup;
 pub(crate) mod credentials;
 pub(crate) mod endpoints;
 mod json;
-mod lease_calls;
-mod maintenance_calls;
+mod kv;
+mod lease;
+mod maintenance;
+mod member;
 mod member_args;
-mod member_calls;
 mod print;
 mod renewal;
 mod terminal;
 mod tls;
 mod views;
-mod watch_calls;
+mod watch;
 
 use std::io;
 use std::process::ExitCode;
@@ -26,15 +26,15 @@ use littleraft_api::etcdserverpb::{
 use tokio::runtime::Runtime;
 
 pub use args::{ClientCommand, Connection, GetArgs, OutputFormat};
-pub use backup_calls::receive_backup;
+pub use backup::receive_backup;
 pub use credentials::Credentials;
-pub use lease_calls::LeaseCommand;
-pub use maintenance_calls::{AlarmCommand, CompactionArgs, EndpointCommand};
+pub use lease::LeaseCommand;
+pub use maintenance::{AlarmCommand, CompactionArgs, EndpointCommand};
 pub use member_args::{MemberCommand, TimingCommand};
 pub use print::{print_row, size};
 pub use tls::TlsArgs;
 pub use views::watch_views;
-pub use watch_calls::WatchArgs;
+pub use watch::WatchArgs;
 
 use endpoints::{Endpoints, Kind};
 use print::Printer;
@@ -143,37 +143,35 @@ pub fn run(connection: &Connection, command: ClientCommand) -> Result<(), Client
         match command {
             ClientCommand::Put(args) => {
                 let request = args.request()?;
-                calls::put(&endpoints, request, &mut printer).await
+                kv::put(&endpoints, request, &mut printer).await
             }
             ClientCommand::Get(args) => {
-                let response = calls::get(&endpoints, args.request()?).await?;
+                let response = kv::get(&endpoints, args.request()?).await?;
                 print_range(connection, &args, &response)
             }
-            ClientCommand::Del(args) => calls::del(&endpoints, args.request()?, &mut printer).await,
-            ClientCommand::Watch(args) => watch_calls::watch(&endpoints, args, &mut printer).await,
-            ClientCommand::Lease(command) => {
-                lease_calls::lease(&endpoints, command, &mut printer).await
-            }
-            ClientCommand::Status => calls::status(&endpoints, &mut printer).await,
+            ClientCommand::Del(args) => kv::del(&endpoints, args.request()?, &mut printer).await,
+            ClientCommand::Watch(args) => watch::watch(&endpoints, args, &mut printer).await,
+            ClientCommand::Lease(command) => lease::lease(&endpoints, command, &mut printer).await,
+            ClientCommand::Status => kv::status(&endpoints, &mut printer).await,
             ClientCommand::Endpoint(command) => {
-                maintenance_calls::endpoint(&endpoints, command, &mut printer).await
+                maintenance::endpoint(&endpoints, command, &mut printer).await
             }
             ClientCommand::Alarm(command) => {
-                maintenance_calls::alarm(&endpoints, command, &mut printer).await
+                maintenance::alarm(&endpoints, command, &mut printer).await
             }
             ClientCommand::Compaction(args) => {
-                maintenance_calls::compact(&endpoints, args, &mut printer).await
+                maintenance::compact(&endpoints, args, &mut printer).await
             }
-            ClientCommand::Defrag => maintenance_calls::defrag(&endpoints, &mut printer).await,
-            ClientCommand::Members => member_calls::list(&endpoints, &mut printer).await,
+            ClientCommand::Defrag => maintenance::defrag(&endpoints, &mut printer).await,
+            ClientCommand::Members => member::list(&endpoints, &mut printer).await,
             ClientCommand::Member(command) => {
-                member_calls::member(&endpoints, command, &mut printer).await
+                member::member(&endpoints, command, &mut printer).await
             }
             ClientCommand::MoveLeader(args) => {
-                member_calls::move_leader(&endpoints, args.move_leader()?, &mut printer).await
+                member::move_leader(&endpoints, args.move_leader()?, &mut printer).await
             }
             ClientCommand::Timing(command) => {
-                member_calls::timing(&endpoints, command, &mut printer).await
+                member::timing(&endpoints, command, &mut printer).await
             }
         }
     })

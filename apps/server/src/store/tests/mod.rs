@@ -12,7 +12,7 @@ mod range_stream;
 mod revision_bump;
 mod shrink;
 mod staging;
-mod start;
+mod startup;
 
 use std::path::PathBuf;
 use std::sync::mpsc::channel;

@@ -1,8 +1,8 @@
 //! Clients that use watches, locks and leases while faults are injected. The [rules](crate::rules)
 //! check what these clients observe.
 
-mod beat;
 mod failover;
+mod heartbeat;
 mod lease;
 mod lessee;
 mod locker;
@@ -71,7 +71,7 @@ impl Clients {
             lessees: (0..LESSEES)
                 .map(|number| tokio::spawn(lessee::hold_leases(failover_client(), number)))
                 .collect(),
-            heartbeats: tokio::spawn(beat::write(failover_client())),
+            heartbeats: tokio::spawn(heartbeat::write(failover_client())),
             final_revision,
             end,
         }

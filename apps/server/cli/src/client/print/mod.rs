@@ -14,7 +14,7 @@ use littleraft_api::group::TimingResponse;
 use littleraft_api::mvccpb::KeyValue;
 use serde_json::Value;
 
-use super::watch_calls::event_type;
+use super::watch::event_type;
 use super::{ClientError, Connection, OutputFormat, json};
 
 /// Prints responses in the selected output format. Keys and values are printed as raw bytes or in

@@ -11,7 +11,7 @@ use littleraft_api::etcdserverpb::{
 };
 use tonic::Response;
 
-use super::calls::{self, send_request, split};
+use super::kv::{self, send_request, split};
 use super::{ClientError, Endpoints, Kind, Printer, RangeRequest};
 use crate::progress;
 
@@ -50,7 +50,7 @@ pub async fn endpoint(
 ) -> Result<(), ClientError> {
     match command {
         EndpointCommand::Health => health(endpoints, printer).await,
-        EndpointCommand::Status => calls::status(endpoints, printer).await,
+        EndpointCommand::Status => kv::status(endpoints, printer).await,
         EndpointCommand::Hashkv(args) => hashes(endpoints, args.rev, printer).await,
     }
 }

@@ -6,7 +6,7 @@ use littleraft_api::etcdserverpb::{
     LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };
 
-use super::calls::send_request;
+use super::kv::send_request;
 use super::renewal::Renewal;
 use super::{ClientError, Endpoints, Kind, Printer};
 

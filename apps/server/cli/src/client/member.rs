@@ -9,7 +9,7 @@ use littleraft_api::group::timing_client::TimingClient;
 use littleraft_api::group::witnesses_client::WitnessesClient;
 use tonic::Response;
 
-use super::calls::send_request;
+use super::kv::send_request;
 use super::member_args::{AddArgs, MemberCommand, TimingCommand};
 use super::{ClientError, Endpoints, Kind, Printer, StatusRequest};
 
