@@ -100,7 +100,8 @@ fn inspect_and_recover(args: &RecoverArgs) -> Result<(), RecoverError> {
         |store: &Store, store_revision| recover(dir, archive.as_ref(), bump, store, store_revision);
     // The store stays open, and therefore locked, until the recovery is complete.
     let recovered = if let Some(salvage) = salvage {
-        // Remove the records last, so that a crash cannot leave an incomplete store in the old cluster.
+        // Remove the records last, so that a crash cannot leave an incomplete store in the old
+        // cluster.
         let checkpoint = &salvage.checkpoint;
         let store = empty_store_at(checkpoint.position)?;
         let recovered = recover_with(&store, checkpoint.revision.unsigned_abs())?;

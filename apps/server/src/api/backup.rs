@@ -30,8 +30,8 @@ const CHUNK_BYTES: usize = 256 << 10;
 const CHUNKS_AHEAD: usize = 4;
 
 /// Generates a backup on a blocking thread. The thread ends when the client has received the
-/// backup, disconnects, or reads nothing for `stall_timeout`. `permit` is one of the [`BACKUPS_MAX`]
-/// permits.
+/// backup, disconnects, or reads nothing for `stall_timeout`. `permit` is one of the
+/// [`BACKUPS_MAX`] permits.
 pub fn chunks(
     mut view: StoreView,
     header: ResponseHeader,

@@ -56,7 +56,8 @@ impl Lessor {
     }
 
     /// Takes a batch of leases whose deadline had passed at `time`. For each lease, the caller must
-    /// propose a [command](Self::expiry_command) and report the command's [outcome](Self::handle_outcome).
+    /// propose a [command](Self::expiry_command) and report the command's
+    /// [outcome](Self::handle_outcome).
     pub fn due(&self, time: u64) -> Vec<Lease> {
         self.reader.take_ended_leases(time, EXPIRED_MAX)
     }
@@ -100,7 +101,8 @@ async fn lead(
     // After the barrier, the store contains the leases from all earlier terms.
     node.barrier().await?;
     let lessor = Lessor::lead(reader.clone(), term, node.time());
-    // Neither task may be canceled while the term lasts, because it would lose a proposal's outcome.
+    // Neither task may be canceled while the term lasts, because it would lose a proposal's
+    // outcome.
     let expiry = async {
         while let Err(status) = expire_leases(node, reader, &lessor).await {
             tracing::debug!(term, reason = status.message(), "lease expiry is paused");

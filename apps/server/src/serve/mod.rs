@@ -475,7 +475,8 @@ async fn serve_all(
 }
 
 /// Notifies systemd if the service has `Type=notify`. The server reports readiness to systemd even
-/// while it waits for other members, because `systemctl start` would otherwise block until they run.
+/// while it waits for other members, because `systemctl start` would otherwise block until they
+/// run.
 pub(crate) fn notify(state: NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(&[state]) {
         tracing::warn!(%error, "cannot reach the service manager at NOTIFY_SOCKET");

@@ -255,8 +255,8 @@ impl Disk {
         self.view_with(self.health.clone())
     }
 
-    /// Returns a view whose errors do not fail the store. It suits a reader of all records, which may
-    /// find corruption in one that no request needs.
+    /// Returns a view whose errors do not fail the store. It suits a reader of all records, which
+    /// may find corruption in one that no request needs.
     pub(super) fn isolated_view(&self) -> Result<DiskView, StoreError> {
         self.view_with(self.health.isolated())
     }
@@ -276,8 +276,8 @@ impl Disk {
         })
     }
 
-    /// Durably commits a write that replaces all records, together with `checkpoint`. Because the commit
-    /// can be slow, readers are not blocked. They continue to see the old records until the
+    /// Durably commits a write that replaces all records, together with `checkpoint`. Because the
+    /// commit can be slow, readers are not blocked. They continue to see the old records until the
     /// returned guard is dropped. Other writes wait until the guard is dropped.
     ///
     /// # Errors

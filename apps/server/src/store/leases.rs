@@ -18,7 +18,8 @@ const LEASE_BYTES: u64 = 400;
 
 /// The leases and their keys.
 ///
-/// Invariant: `deadlines` contains every lease, and `keys` and `lease_by_key` are inverses of each other.
+/// Invariant: `deadlines` contains every lease, and `keys` and `lease_by_key` are inverses of each
+/// other.
 #[derive(Debug, Default)]
 pub struct Leases {
     all: OrdMap<i64, Lease>,

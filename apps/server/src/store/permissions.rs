@@ -155,8 +155,8 @@ impl Permissions<'_> {
         self.check_coverage(except, all, |gap| state.leases.has_key_in(id, gap))
     }
 
-    /// Fails if the permissions, ignoring those of type `except`, leave a gap in `requested` for which
-    /// `is_required` returns `true`.
+    /// Fails if the permissions, ignoring those of type `except`, leave a gap in `requested` for
+    /// which `is_required` returns `true`.
     fn check_coverage(
         &self,
         except: Type,

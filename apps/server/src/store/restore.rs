@@ -27,8 +27,8 @@ pub(super) enum PendingRestore {
 
 impl Store {
     /// Replaces the store's contents with `records`, which must be ordered oldest first, and the
-    /// metadata in `checkpoint`. Like [`restore`](littleraft::raw::RawStateMachine::restore), it takes
-    /// effect at the next commit.
+    /// metadata in `checkpoint`. Like [`restore`](littleraft::raw::RawStateMachine::restore), it
+    /// takes effect at the next commit.
     ///
     /// # Errors
     ///

@@ -140,8 +140,8 @@ async fn large_response_holds_a_memory_permit() {
     }
 }
 
-/// The hub dispatches revisions before it updates `dispatched`. In that interval, a batch of events may
-/// end at the last flushed revision, and the watch must still read the later revisions.
+/// The hub dispatches revisions before it updates `dispatched`. In that interval, a batch of events
+/// may end at the last flushed revision, and the watch must still read the later revisions.
 #[tokio::test]
 async fn watch_reads_events_dispatched_before_seen_is_updated() {
     let mut copy = Copy::with_puts(0);

@@ -140,8 +140,8 @@ fn proposals_beyond_queue_limit_are_rejected() {
         let mut cluster = TestCluster::new(&[]);
         let alone = 0;
         let others = 1..COUNT;
-        // This extends the request timeout to 45 s. On a busy host, filling the queue and restarting
-        // the others can take longer than the default.
+        // This extends the request timeout to 45 s. On a busy host, filling the queue and
+        // restarting the others can take longer than the default.
         cluster
             .replicas
             .start_with(alone, &["--election-timeout=20000"]);

@@ -12,8 +12,8 @@ pub struct Event {
     pub is_deletion: bool,
 }
 
-/// Checks the events that one watcher received since the first revision. `remaining` maps the keys that
-/// exist at the end to their modification revisions.
+/// Checks the events that one watcher received since the first revision. `remaining` maps the keys
+/// that exist at the end to their modification revisions.
 ///
 /// Each event refers to the key's previous write, so gaps can be detected without a list of all
 /// writes.
