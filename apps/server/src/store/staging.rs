@@ -2,7 +2,13 @@
 //! that a lagging member writes the data only once.
 //!
 //! ```text
-//!   arriving.redb  --complete and synced-->  received-INDEX-NUMBER.redb  --restored and committed-->  store.redb
+//!   arriving.redb
+//!       | complete and synced
+//!       v
+//!   received-INDEX-NUMBER.redb
+//!       | restored and committed
+//!       v
+//!   store.redb
 //! ```
 //!
 //! The library persists the `received-…` file name instead of the snapshot data. After a crash, it

@@ -4,7 +4,7 @@
 //! for them, so a slow client uses little memory and does not delay other clients:
 //!
 //! ```text
-//!   store --latest revision--> hub --first revision to read--> mailbox of a stream --> next response
+//!   store --latest revision--> hub --first revision to read--> stream's mailbox --> next response
 //!                                  (only if one of its watches covers the key)
 //! ```
 

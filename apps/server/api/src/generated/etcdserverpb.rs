@@ -68,7 +68,7 @@ pub struct AlarmResponse {
 pub struct ResponseHeader {
     #[prost(uint64, tag = "1")]
     pub cluster_id: u64,
-    /// The member that answers.
+    /// The responding member.
     #[prost(uint64, tag = "2")]
     pub member_id: u64,
     #[prost(int64, tag = "3")]
@@ -205,7 +205,7 @@ pub struct RangeResponse {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RangeStreamResponse {
-    /// The keys that follow those of the piece before. Only the last piece has a header, `more` and `count`.
+    /// The next chunk of keys. Only the last chunk has a header, `more` and `count`.
     #[prost(message, optional, tag = "1")]
     pub range_response: ::core::option::Option<RangeResponse>,
 }
@@ -425,7 +425,7 @@ pub struct TxnResponse {
 pub struct CompactionRequest {
     #[prost(int64, tag = "1")]
     pub revision: i64,
-    /// Answer only when what was compacted is gone from the disk.
+    /// Whether to wait until the compacted revisions have been removed from the disk.
     #[prost(bool, tag = "2")]
     pub physical: bool,
 }
@@ -436,7 +436,7 @@ pub struct CompactionResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseGrantRequest {
-    /// Seconds to live.
+    /// The TTL in seconds.
     #[prost(int64, tag = "1")]
     pub ttl: i64,
     /// Chosen by the server if it is 0.
@@ -449,7 +449,7 @@ pub struct LeaseGrantResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(int64, tag = "2")]
     pub id: i64,
-    /// It may be longer than asked for.
+    /// The granted TTL, which may be longer than requested.
     #[prost(int64, tag = "3")]
     pub ttl: i64,
     #[prost(string, tag = "4")]
@@ -484,7 +484,7 @@ pub struct LeaseKeepAliveResponse {
 pub struct LeaseTimeToLiveRequest {
     #[prost(int64, tag = "1")]
     pub id: i64,
-    /// Asks for the keys, too.
+    /// Whether to return the attached keys.
     #[prost(bool, tag = "2")]
     pub keys: bool,
 }
@@ -494,7 +494,7 @@ pub struct LeaseTimeToLiveResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(int64, tag = "2")]
     pub id: i64,
-    /// Seconds left; -1 for an unknown lease.
+    /// The remaining TTL in seconds, or -1 for an unknown lease.
     #[prost(int64, tag = "3")]
     pub ttl: i64,
     #[prost(int64, tag = "4")]
@@ -538,7 +538,7 @@ pub struct AuthStatusResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(bool, tag = "2")]
     pub enabled: bool,
-    /// Rises with each change of users, roles and rights.
+    /// Incremented on every change to users, roles or permissions.
     #[prost(uint64, tag = "3")]
     pub auth_revision: u64,
 }
@@ -553,7 +553,7 @@ pub struct AuthenticateRequest {
 pub struct AuthenticateResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// For the metadata `token` of further calls.
+    /// The value of the `token` metadata in later requests.
     #[prost(string, tag = "2")]
     pub token: ::prost::alloc::string::String,
 }
@@ -565,7 +565,7 @@ pub struct AuthUserAddRequest {
     pub password: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "3")]
     pub options: ::core::option::Option<super::authpb::UserAddOptions>,
-    /// In place of the password in the log.
+    /// Replaces the password in the log.
     #[prost(string, tag = "4")]
     pub hashed_password: ::prost::alloc::string::String,
 }
@@ -611,7 +611,7 @@ pub struct AuthUserChangePasswordRequest {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub password: ::prost::alloc::string::String,
-    /// In place of the password in the log.
+    /// Replaces the password in the log.
     #[prost(string, tag = "3")]
     pub hashed_password: ::prost::alloc::string::String,
 }
@@ -723,7 +723,7 @@ pub struct Member {
     pub client_ur_ls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "5")]
     pub is_learner: bool,
-    /// Not etcd's: it only votes.
+    /// Whether the member only votes. An extension of the etcd API.
     #[prost(bool, tag = "1000")]
     pub is_witness: bool,
 }
@@ -738,7 +738,7 @@ pub struct MemberAddRequest {
 pub struct MemberAddResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// The one that was added.
+    /// The added member.
     #[prost(message, optional, tag = "2")]
     pub member: ::core::option::Option<Member>,
     #[prost(message, repeated, tag = "3")]
@@ -788,12 +788,12 @@ pub struct SnapshotRequest {}
 pub struct SnapshotResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// How much is still to come.
+    /// The number of bytes that follow this chunk.
     #[prost(uint64, tag = "2")]
     pub remaining_bytes: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub blob: ::prost::bytes::Bytes,
-    /// Of the server.
+    /// The version of the server.
     #[prost(string, tag = "4")]
     pub version: ::prost::alloc::string::String,
 }
@@ -825,7 +825,7 @@ pub struct HashResponse {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HashKvRequest {
-    /// 0 is the newest one.
+    /// 0 means the latest revision.
     #[prost(int64, tag = "1")]
     pub revision: i64,
 }
@@ -894,7 +894,7 @@ pub mod downgrade_request {
 pub struct DowngradeResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// Of the cluster.
+    /// The version of the cluster.
     #[prost(string, tag = "2")]
     pub version: ::prost::alloc::string::String,
 }
@@ -940,7 +940,7 @@ pub struct StatusResponse {
     pub db_size_quota: i64,
     #[prost(message, optional, tag = "13")]
     pub downgrade_info: ::core::option::Option<DowngradeInfo>,
-    /// Not etcd's: it only votes.
+    /// Whether the member only votes. An extension of the etcd API.
     #[prost(bool, tag = "1000")]
     pub is_witness: bool,
 }
@@ -974,10 +974,10 @@ pub struct WatchCreateRequest {
     pub key: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "2")]
     pub range_end: ::prost::bytes::Bytes,
-    /// The first revision to watch; 0 is the next one.
+    /// The first revision to watch; 0 means the next revision.
     #[prost(int64, tag = "3")]
     pub start_revision: i64,
-    /// Asks for an empty answer now and then, if nothing happens.
+    /// Requests periodic progress notifications while there are no events.
     #[prost(bool, tag = "4")]
     pub progress_notify: bool,
     #[prost(enumeration = "watch_create_request::FilterType", repeated, tag = "5")]
@@ -987,7 +987,7 @@ pub struct WatchCreateRequest {
     /// Chosen by the server if it is 0.
     #[prost(int64, tag = "7")]
     pub watch_id: i64,
-    /// Allows the server to split a large answer.
+    /// Allows the server to split a large response.
     #[prost(bool, tag = "8")]
     pub fragment: bool,
 }
@@ -1041,19 +1041,19 @@ pub struct WatchProgressRequest {}
 pub struct WatchResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-    /// -1 in an answer to a progress request, and for a watch that was not created.
+    /// -1 in the response to a progress request, and for a watch that was not created.
     #[prost(int64, tag = "2")]
     pub watch_id: i64,
     #[prost(bool, tag = "3")]
     pub created: bool,
     #[prost(bool, tag = "4")]
     pub canceled: bool,
-    /// The compacted revision, if the watch wanted an older one.
+    /// The compaction revision, if the watch requested an older revision.
     #[prost(int64, tag = "5")]
     pub compact_revision: i64,
     #[prost(string, tag = "6")]
     pub cancel_reason: ::prost::alloc::string::String,
-    /// More parts of this answer follow.
+    /// Whether more fragments of this response follow.
     #[prost(bool, tag = "7")]
     pub fragment: bool,
     #[prost(message, repeated, tag = "11")]
@@ -1197,7 +1197,7 @@ pub mod kv_client {
             req.extensions_mut().insert(GrpcMethod::new("etcdserverpb.KV", "Range"));
             self.inner.unary(req, path, codec).await
         }
-        /// The same in pieces, all at one revision.
+        /// Like Range, but streams the keys in chunks, all at one revision.
         pub async fn range_stream(
             &mut self,
             request: impl tonic::IntoRequest<super::RangeRequest>,
@@ -1328,7 +1328,7 @@ pub mod kv_server {
             >
             + std::marker::Send
             + 'static;
-        /// The same in pieces, all at one revision.
+        /// Like Range, but streams the keys in chunks, all at one revision.
         async fn range_stream(
             &self,
             request: tonic::Request<super::RangeRequest>,
@@ -4945,7 +4945,7 @@ pub mod maintenance_client {
                 .insert(GrpcMethod::new("etcdserverpb.Maintenance", "Defragment"));
             self.inner.unary(req, path, codec).await
         }
-        /// Of everything that reads can see.
+        /// Hashes all data that reads can return.
         pub async fn hash(
             &mut self,
             request: impl tonic::IntoRequest<super::HashRequest>,
@@ -4967,7 +4967,7 @@ pub mod maintenance_client {
                 .insert(GrpcMethod::new("etcdserverpb.Maintenance", "Hash"));
             self.inner.unary(req, path, codec).await
         }
-        /// The same, up to a revision.
+        /// Like Hash, but up to a revision.
         pub async fn hash_kv(
             &mut self,
             request: impl tonic::IntoRequest<super::HashKvRequest>,
@@ -5060,12 +5060,12 @@ pub mod maintenance_server {
             tonic::Response<super::DefragmentResponse>,
             tonic::Status,
         >;
-        /// Of everything that reads can see.
+        /// Hashes all data that reads can return.
         async fn hash(
             &self,
             request: tonic::Request<super::HashRequest>,
         ) -> std::result::Result<tonic::Response<super::HashResponse>, tonic::Status>;
-        /// The same, up to a revision.
+        /// Like Hash, but up to a revision.
         async fn hash_kv(
             &self,
             request: tonic::Request<super::HashKvRequest>,

@@ -28,7 +28,7 @@ pub mod health_check_response {
         Unknown = 0,
         Serving = 1,
         NotServing = 2,
-        /// The server has no such service. Only Watch answers it.
+        /// The server has no such service. Only Watch returns this status.
         ServiceUnknown = 3,
     }
     impl ServingStatus {
@@ -171,7 +171,7 @@ pub mod health_client {
                 .insert(GrpcMethod::new("grpc.health.v1.Health", "Check"));
             self.inner.unary(req, path, codec).await
         }
-        /// Answers at once, and then after each change.
+        /// Streams the current status, and then each change.
         pub async fn watch(
             &mut self,
             request: impl tonic::IntoRequest<super::HealthCheckRequest>,
@@ -224,7 +224,7 @@ pub mod health_server {
             >
             + std::marker::Send
             + 'static;
-        /// Answers at once, and then after each change.
+        /// Streams the current status, and then each change.
         async fn watch(
             &self,
             request: tonic::Request<super::HealthCheckRequest>,

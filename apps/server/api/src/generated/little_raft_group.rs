@@ -3,7 +3,7 @@
 pub struct GetTimingRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetTimingRequest {
-    /// 0 keeps what is used now.
+    /// 0 keeps the current value.
     #[prost(uint64, tag = "1")]
     pub heartbeat_ns: u64,
     #[prost(uint64, tag = "2")]
@@ -15,13 +15,13 @@ pub struct TimingResponse {
     pub heartbeat_ns: u64,
     #[prost(uint64, tag = "2")]
     pub election_ns: u64,
-    /// The group has agreed on them; else they are the flags of the replica that answers.
+    /// Whether the values are cluster-wide. Otherwise, they are the flags of the responding member.
     #[prost(bool, tag = "3")]
     pub agreed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddWitnessRequest {
-    /// A witness has no store, and can't say its name itself.
+    /// A witness has no store, so it cannot publish its own name.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     #[prost(string, repeated, tag = "2")]
@@ -53,7 +53,7 @@ pub mod timing_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// The timeouts of the whole group, changed through the log while it runs.
+    /// The cluster-wide timeouts, which are changed through the log at run time.
     #[derive(Debug, Clone)]
     pub struct TimingClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -200,7 +200,7 @@ pub mod timing_server {
             request: tonic::Request<super::SetTimingRequest>,
         ) -> std::result::Result<tonic::Response<super::TimingResponse>, tonic::Status>;
     }
-    /// The timeouts of the whole group, changed through the log while it runs.
+    /// The cluster-wide timeouts, which are changed through the log at run time.
     #[derive(Debug)]
     pub struct TimingServer<T> {
         inner: Arc<T>,
@@ -414,7 +414,7 @@ pub mod witnesses_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Members that only vote. A call of our own: a server that doesn't know witnesses must not add a full member instead.
+    /// Members that only vote. A separate service, so that etcd cannot add a full member instead.
     #[derive(Debug, Clone)]
     pub struct WitnessesClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -542,7 +542,7 @@ pub mod witnesses_server {
             tonic::Status,
         >;
     }
-    /// Members that only vote. A call of our own: a server that doesn't know witnesses must not add a full member instead.
+    /// Members that only vote. A separate service, so that etcd cannot add a full member instead.
     #[derive(Debug)]
     pub struct WitnessesServer<T> {
         inner: Arc<T>,

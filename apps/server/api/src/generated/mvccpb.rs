@@ -9,7 +9,7 @@ pub struct KeyValue {
     /// Revision of the newest write to the key.
     #[prost(int64, tag = "3")]
     pub mod_revision: i64,
-    /// How often it was written since it was created; 1 at creation.
+    /// The number of writes since the key was created, starting at 1.
     #[prost(int64, tag = "4")]
     pub version: i64,
     #[prost(bytes = "bytes", tag = "5")]
@@ -25,7 +25,7 @@ pub struct Event {
     /// The key with its new value. A deletion has only the key and its revision.
     #[prost(message, optional, tag = "2")]
     pub kv: ::core::option::Option<KeyValue>,
-    /// The key before the write, if the watch asks for it and it is not compacted.
+    /// The key before the write, if the watch requested it and it is not compacted.
     #[prost(message, optional, tag = "3")]
     pub prev_kv: ::core::option::Option<KeyValue>,
 }

@@ -3,7 +3,7 @@
 pub struct CampaignRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub name: ::prost::bytes::Bytes,
-    /// The leadership ends with this lease at the latest. With 0, it gets a lease of its own, of 60 seconds.
+    /// The leadership ends when this lease expires. If 0, a lease of 60 seconds is granted.
     #[prost(int64, tag = "2")]
     pub lease: i64,
     #[prost(bytes = "bytes", tag = "3")]
@@ -18,10 +18,10 @@ pub struct CampaignResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaderKey {
-    /// Of the election.
+    /// The name of the election.
     #[prost(bytes = "bytes", tag = "1")]
     pub name: ::prost::bytes::Bytes,
-    /// It exists as long as the leader leads.
+    /// A key that exists for the duration of the leadership.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
     /// The revision that created the key.
@@ -156,7 +156,7 @@ pub mod election_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Answers once the caller is elected.
+        /// Returns once the caller is elected.
         pub async fn campaign(
             &mut self,
             request: impl tonic::IntoRequest<super::CampaignRequest>,
@@ -227,7 +227,7 @@ pub mod election_client {
                 .insert(GrpcMethod::new("v3electionpb.Election", "Leader"));
             self.inner.unary(req, path, codec).await
         }
-        /// Sends the leader, and each new one or new value.
+        /// Streams the current leader, and then each change of the leader or its value.
         pub async fn observe(
             &mut self,
             request: impl tonic::IntoRequest<super::LeaderRequest>,
@@ -288,7 +288,7 @@ pub mod election_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ElectionServer.
     #[async_trait]
     pub trait Election: std::marker::Send + std::marker::Sync + 'static {
-        /// Answers once the caller is elected.
+        /// Returns once the caller is elected.
         async fn campaign(
             &self,
             request: tonic::Request<super::CampaignRequest>,
@@ -314,7 +314,7 @@ pub mod election_server {
             >
             + std::marker::Send
             + 'static;
-        /// Sends the leader, and each new one or new value.
+        /// Streams the current leader, and then each change of the leader or its value.
         async fn observe(
             &self,
             request: tonic::Request<super::LeaderRequest>,

@@ -3,7 +3,7 @@
 pub struct LockRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub name: ::prost::bytes::Bytes,
-    /// The lock ends with this lease at the latest. With 0, it gets a lease of its own, of 60 seconds.
+    /// The lock is released when this lease expires. If 0, a lease of 60 seconds is granted.
     #[prost(int64, tag = "2")]
     pub lease: i64,
 }
@@ -11,7 +11,7 @@ pub struct LockRequest {
 pub struct LockResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<super::etcdserverpb::ResponseHeader>,
-    /// It exists as long as the caller has the lock.
+    /// A key that exists while the caller holds the lock.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
 }
@@ -116,7 +116,7 @@ pub mod lock_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Answers once the caller has the lock.
+        /// Returns once the caller holds the lock.
         pub async fn lock(
             &mut self,
             request: impl tonic::IntoRequest<super::LockRequest>,
@@ -168,7 +168,7 @@ pub mod lock_server {
     /// Generated trait containing gRPC methods that should be implemented for use with LockServer.
     #[async_trait]
     pub trait Lock: std::marker::Send + std::marker::Sync + 'static {
-        /// Answers once the caller has the lock.
+        /// Returns once the caller holds the lock.
         async fn lock(
             &self,
             request: tonic::Request<super::LockRequest>,
