@@ -1,7 +1,7 @@
 //! Targets that corrupt either a store snapshot received from a peer or the store's database file.
 //! Checksums are sometimes recomputed after the corruption.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use arbtest::arbitrary::{Result, Unstructured};
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use littleraft_api::etcdserverpb::RangeRequest;
 use littleraft_fuzz::{mutate, number_at, put_checksum, within};
 use littleraft_server::store::{Store, encode};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
+use tempfile::TempDir;
 
 use crate::requests::command;
 
@@ -103,14 +104,15 @@ fn fix_snapshot(bytes: &mut [u8]) {
 }
 
 pub fn run_file(u: &mut Unstructured<'_>) -> Result<()> {
-    let file = File::new();
-    let mut store = Store::open(&file.0).expect("store should open");
+    let dir = temp_dir();
+    let file = dir.path().join("store.redb");
+    let mut store = Store::open(&file).expect("store should open");
     fill(u, &mut store)?;
     store.flush().expect("write should succeed");
     drop(store);
     corrupt(u, &file)?;
     within(SLACK_BYTES, || {
-        if let Ok(store) = Store::open(&file.0) {
+        if let Ok(store) = Store::open(&file) {
             use_store(&store);
         }
     });
@@ -118,8 +120,8 @@ pub fn run_file(u: &mut Unstructured<'_>) -> Result<()> {
 }
 
 /// Corrupts one or two stored values, either records or metadata.
-fn corrupt(u: &mut Unstructured<'_>, file: &File) -> Result<()> {
-    let database = Database::open(&file.0).expect("database should be readable");
+fn corrupt(u: &mut Unstructured<'_>, file: &Path) -> Result<()> {
+    let database = Database::open(file).expect("database should be readable");
     let mut values = Values::read(&database);
     for _ in 0..u.int_in_range(1..=2)? {
         let fix = u.ratio(3, 4)?;
@@ -197,27 +199,8 @@ impl Values {
     }
 }
 
-/// A file that is removed on drop. It is placed in `/dev/shm` if possible, because it is synced
-/// often.
-struct File(PathBuf);
-
-impl File {
-    fn new() -> Self {
-        let name = format!("little-raft-fuzz-{}.redb", std::process::id());
-        let memory = Path::new("/dev/shm");
-        let dir = if memory.is_dir() {
-            memory.into()
-        } else {
-            std::env::temp_dir()
-        };
-        let path = dir.join(name);
-        drop(std::fs::remove_file(&path));
-        Self(path)
-    }
-}
-
-impl Drop for File {
-    fn drop(&mut self) {
-        drop(std::fs::remove_file(&self.0));
-    }
+/// Creates a temporary directory, in `/dev/shm` if possible, because a store is synced often.
+fn temp_dir() -> TempDir {
+    let dir = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new());
+    dir.expect("temp dir should be writable")
 }
