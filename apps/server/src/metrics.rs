@@ -23,7 +23,7 @@ use crate::store::Reader;
 pub struct Metrics {
     registry: Registrar,
     /// Client request metrics.
-    pub calls: CallMetrics,
+    pub requests: RequestMetrics,
     peers: PeerMetrics,
     /// In the order of [`ARCHIVE_GAUGES`].
     archive: Vec<IntGauge>,
@@ -55,7 +55,7 @@ struct StoreMetrics {
 }
 
 /// Request metrics, named as in etcd's gRPC library.
-pub struct CallMetrics {
+pub struct RequestMetrics {
     /// Started requests, by type, service and method.
     pub started: IntCounterVec,
     /// Completed requests, by type, service, method and status code.
@@ -128,7 +128,7 @@ impl Metrics {
             14,
         );
         Arc::new(Self {
-            calls: CallMetrics::new(&registrar, is_extensive),
+            requests: RequestMetrics::new(&registrar, is_extensive),
             peers: PeerMetrics::new(&registrar),
             archive: Vec::from_iter(
                 ARCHIVE_GAUGES
@@ -303,7 +303,7 @@ impl Metrics {
     }
 }
 
-impl CallMetrics {
+impl RequestMetrics {
     fn new(registrar: &Registrar, is_extensive: bool) -> Self {
         let labels = ["grpc_type", "grpc_service", "grpc_method"];
         let with_code = [&labels[..], &["grpc_code"]].concat();

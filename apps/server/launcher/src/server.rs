@@ -107,14 +107,9 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts the member `member` of `cluster`, with a new directory in `parent`.
-    pub fn start(
-        product: &Product,
-        member: Addresses,
-        cluster: &[Addresses],
-        parent: &Path,
-    ) -> Self {
-        Self::start_with(product, member, cluster, parent, &[])
+    /// Starts the member `own` of `cluster`, with a new directory in `parent`.
+    pub fn start(product: &Product, own: Addresses, cluster: &[Addresses], parent: &Path) -> Self {
+        Self::start_with(product, own, cluster, parent, &[])
     }
 
     /// Like [`start`](Self::start), but with additional flags. To join a running cluster, pass

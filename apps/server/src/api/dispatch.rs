@@ -80,9 +80,7 @@ async fn dispatch(dispatcher: Arc<Dispatcher>, request: Request) -> Response {
     if matches!(dispatcher.services, PortServices::All | PortServices::Grpc) && is_grpc(&request) {
         // The wildcard origin `*` is not sufficient for gRPC, because the browser's client
         // certificate could authenticate the request as a user.
-        return if origin_text
-            .is_none_or(|origin_text| dispatcher.access.origins.contains(origin_text))
-        {
+        return if origin_text.is_none_or(|text| dispatcher.access.origins.contains(text)) {
             dispatcher.grpc.run(request).await
         } else {
             forbidden_origin()
@@ -93,7 +91,7 @@ async fn dispatch(dispatcher: Arc<Dispatcher>, request: Request) -> Response {
             "the Host header was unrecognized: add its host name to --host-whitelist, or use TLS\n";
         return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
     }
-    if origin_text.is_some_and(|origin_text| !dispatcher.allows_origin(origin_text, &request)) {
+    if origin_text.is_some_and(|text| !dispatcher.allows_origin(text, &request)) {
         return forbidden_origin();
     }
     let mut response = match *request.method() {
@@ -122,7 +120,7 @@ impl Dispatcher {
             _ if allowed.is_set() => allowed.allows(host),
             // Browsers always send a `Host` header.
             PortServices::Dashboard => {
-                !request.headers().contains_key(header::HOST) || self.is_own(host)
+                !request.headers().contains_key(header::HOST) || self.is_own_host(host)
             }
             _ => true,
         }
@@ -130,7 +128,7 @@ impl Dispatcher {
 
     /// Returns whether `host` is safe from DNS rebinding: an IP address or one of this member's own
     /// names.
-    fn is_own(&self, host: &str) -> bool {
+    fn is_own_host(&self, host: &str) -> bool {
         let mut own = self.own_hosts.iter();
         host.parse::<IpAddr>().is_ok() || own.any(|name| name.eq_ignore_ascii_case(host))
     }

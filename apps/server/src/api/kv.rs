@@ -16,7 +16,7 @@ use crate::command::command::Kind;
 use crate::port::connections::Connection;
 use crate::port::response_memory::{self, MemoryPermit, SMALL_BYTES_MAX};
 use crate::status::{self, rejected};
-use crate::store::{self, CommandResponse, Page, Reader, Rejection};
+use crate::store::{self, CommandResponse, RangeResult, Reader, Rejection};
 
 #[tonic::async_trait]
 impl Kv for Api {
@@ -53,7 +53,7 @@ impl Kv for Api {
             // Boxing this large future makes the future of a single-key read cheaper to create.
             Box::pin(self.read(&connection, is_long, estimate_size, read)).await?
         };
-        let Page { kvs, more, count } = range;
+        let RangeResult { kvs, more, count } = range;
         Ok(permit.attach_to(RangeResponse {
             header: Some(self.header(revision)),
             kvs,

@@ -18,8 +18,8 @@ use prost_reflect::MethodDescriptor;
 use tonic::Status;
 
 use super::gateway;
-use crate::metrics::CallMetrics;
-use crate::traces::{CallSpan, Traces};
+use crate::metrics::RequestMetrics;
+use crate::traces::{RequestSpan, Traces};
 
 /// The gRPC status code names as spelled in Go, indexed by code.
 const CODES: [&str; 17] = [
@@ -61,7 +61,7 @@ struct Method {
 
 impl MethodCounters {
     /// Creates all counters at zero, so that Prometheus registers the first request as an increase.
-    pub fn new(metrics: &CallMetrics, traces: Option<Traces>) -> Self {
+    pub fn new(metrics: &RequestMetrics, traces: Option<Traces>) -> Self {
         let methods = gateway::all_methods().map(|method| {
             let service = method.parent_service().full_name().to_owned();
             let labels = [kind(&method), &service, method.name()];
@@ -99,7 +99,7 @@ impl MethodCounters {
         method.started.inc();
         let name = request.uri().path().trim_start_matches('/');
         let traces = self.traces.as_ref();
-        let mut call = Call {
+        let mut record = RequestRecord {
             method: Arc::clone(method),
             started_at: Instant::now(),
             code: CANCELED,
@@ -107,8 +107,8 @@ impl MethodCounters {
         };
         let request = request.map(|body| counted(body, &self.received, None));
         let response = handle(request).await.unwrap_or_else(Status::into_http);
-        call.record_status(response.headers());
-        response.map(|body| counted(body, &self.sent, Some(call)))
+        record.record_status(response.headers());
+        response.map(|body| counted(body, &self.sent, Some(record)))
     }
 }
 
@@ -122,16 +122,16 @@ fn kind(method: &MethodDescriptor) -> &'static str {
 }
 
 /// An in-flight request. It is counted as handled when dropped.
-struct Call {
+struct RequestRecord {
     method: Arc<Method>,
     started_at: Instant,
     /// The status code. Defaults to `Canceled`, for requests that are dropped before the response
     /// completes.
     code: usize,
-    span: Option<CallSpan>,
+    span: Option<RequestSpan>,
 }
 
-impl Call {
+impl RequestRecord {
     fn record_status(&mut self, headers: &HeaderMap) {
         if let Some(code) = headers.get("grpc-status") {
             let code = code.to_str().ok().and_then(|code| code.parse().ok());
@@ -140,7 +140,7 @@ impl Call {
     }
 }
 
-impl Drop for Call {
+impl Drop for RequestRecord {
     fn drop(&mut self) {
         self.method.handled[self.code].inc();
         if let Some(span) = &mut self.span {
@@ -152,16 +152,20 @@ impl Drop for Call {
     }
 }
 
-fn counted(body: Body, bytes: &IntCounter, call: Option<Call>) -> Body {
+fn counted(body: Body, bytes: &IntCounter, record: Option<RequestRecord>) -> Body {
     let bytes = bytes.clone();
-    Body::new(CountingBody { body, bytes, call })
+    Body::new(CountingBody {
+        body,
+        bytes,
+        record,
+    })
 }
 
 /// A body that counts its bytes. A response body also records the request's status code.
 struct CountingBody {
     body: Body,
     bytes: IntCounter,
-    call: Option<Call>,
+    record: Option<RequestRecord>,
 }
 
 impl HttpBody for CountingBody {
@@ -177,8 +181,8 @@ impl HttpBody for CountingBody {
             if let Some(data) = frame.data_ref() {
                 self.bytes.inc_by(data.len() as u64);
             }
-            if let (Some(trailers), Some(call)) = (frame.trailers_ref(), &mut self.call) {
-                call.record_status(trailers);
+            if let (Some(trailers), Some(record)) = (frame.trailers_ref(), &mut self.record) {
+                record.record_status(trailers);
             }
         }
         Poll::Ready(frame)

@@ -28,7 +28,7 @@ impl Services {
     /// Creates an empty set of services.
     pub fn new(api: Arc<Api>) -> Self {
         Self {
-            counters: MethodCounters::new(&api.metrics.calls, api.traces.clone()),
+            counters: MethodCounters::new(&api.metrics.requests, api.traces.clone()),
             api,
             methods: HashMap::new(),
         }

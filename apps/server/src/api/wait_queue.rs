@@ -203,8 +203,8 @@ impl Api {
         let reader = self.reader.clone();
         let is_long = reader.is_long_range(&request);
         let read = move || reader.range(&request);
-        let (page, revision) = self.work.read(Origin::default(), is_long, read).await?;
-        Ok((page.kvs.into_iter().next(), revision))
+        let (result, revision) = self.work.read(Origin::default(), is_long, read).await?;
+        Ok((result.kvs.into_iter().next(), revision))
     }
 }
 

@@ -97,10 +97,10 @@ pub fn inspect(connection: &Connection, command: ArchiveCommand) -> Result<(), S
             let scratch = scratch_dir()?;
             let store = replay(&archive, point_in_time.target(), scratch.path())?;
             let read = store.past.machine().reader().range(&request);
-            let (page, revision) =
+            let (result, revision) =
                 read.map_err(|rejection| ClientError::from(rejected(rejection)))?;
             eprintln!("{}", describe(&store));
-            Ok(print_range(connection, &keys, &page.response(revision))?)
+            Ok(print_range(connection, &keys, &result.response(revision))?)
         }
     }
 }

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 /// The maximum number of anonymous connections.
 const CONNECTIONS_MAX: usize = 8192;
 /// The maximum number of in-flight requests across all anonymous connections.
-const CALLS_MAX: usize = 1024;
+const REQUESTS_MAX: usize = 1024;
 /// The grace period for authenticating, after which a connection may be evicted.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// If an IP address has more anonymous connections than this limit, its connections get no grace
@@ -34,21 +34,21 @@ pub(super) struct AnonymousConnections {
     state: Mutex<State>,
 }
 
-/// Invariant: `calls` is the total of the requests in `connections`. `addresses` contains exactly
+/// Invariant: `requests` is the total of the requests in `connections`. `addresses` contains exactly
 /// the keys of `connections` and has no empty sets.
 #[derive(Default)]
 struct State {
     /// The connections by sequence number, oldest first.
     connections: BTreeMap<u64, Entry>,
     addresses: HashMap<Option<IpAddr>, BTreeSet<u64>>,
-    calls: usize,
+    requests: usize,
     last_number: u64,
 }
 
 struct Entry {
     address: Option<IpAddr>,
     since: Instant,
-    calls: usize,
+    requests: usize,
     closed: CancellationToken,
     _permit: OwnedSemaphorePermit,
 }
@@ -68,7 +68,7 @@ impl AnonymousConnections {
         let entry = Entry {
             address,
             since: Instant::now(),
-            calls: 0,
+            requests: 0,
             closed: closed.clone(),
             _permit: permit,
         };
@@ -117,7 +117,7 @@ impl State {
     /// Closes the connection with the most in-flight requests, preferring the oldest on a tie.
     fn close_busiest(&mut self) {
         let newest_first = self.connections.iter().rev();
-        if let Some((&number, _)) = newest_first.max_by_key(|(_, entry)| entry.calls) {
+        if let Some((&number, _)) = newest_first.max_by_key(|(_, entry)| entry.requests) {
             self.close(number);
         }
     }
@@ -130,7 +130,7 @@ impl State {
 
     fn remove(&mut self, number: u64) -> Option<Entry> {
         let entry = self.connections.remove(&number)?;
-        self.calls -= entry.calls;
+        self.requests -= entry.requests;
         let numbers = self.addresses.get_mut(&entry.address);
         let numbers = numbers.expect("connection should be indexed by address");
         numbers.remove(&number);
@@ -161,17 +161,17 @@ impl AuthState {
     /// If the connection is anonymous, counts a request as in flight until the returned guard is
     /// dropped. If the limit is exceeded, the connection with the most in-flight requests is
     /// closed.
-    pub(super) fn count_call(self: &Arc<Self>) -> Option<Call> {
+    pub(super) fn count_request(self: &Arc<Self>) -> Option<RequestGuard> {
         if !self.is_anonymous() {
             return None;
         }
         let mut state = self.registry.state.lock();
-        state.connections.get_mut(&self.number)?.calls += 1;
-        state.calls += 1;
-        if state.calls > CALLS_MAX {
+        state.connections.get_mut(&self.number)?.requests += 1;
+        state.requests += 1;
+        if state.requests > REQUESTS_MAX {
             state.close_busiest();
         }
-        Some(Call(Arc::clone(self)))
+        Some(RequestGuard(Arc::clone(self)))
     }
 
     /// Waits until the connection is evicted.
@@ -197,14 +197,14 @@ impl Drop for AuthState {
 }
 
 /// An in-flight request on an anonymous connection.
-pub(super) struct Call(Arc<AuthState>);
+pub(super) struct RequestGuard(Arc<AuthState>);
 
-impl Drop for Call {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
         let mut state = self.0.registry.state.lock();
         if let Some(entry) = state.connections.get_mut(&self.0.number) {
-            entry.calls -= 1;
-            state.calls -= 1;
+            entry.requests -= 1;
+            state.requests -= 1;
         }
     }
 }
@@ -254,15 +254,17 @@ mod tests {
             registry.add(None).await,
             registry.add(None).await,
         ];
-        let _before_authentication = user.count_call();
+        let _before_authentication = user.count_request();
         user.mark_authenticated();
-        let calls = |auth_state: &Arc<AuthState>| -> Vec<_> {
-            (0..CALLS_MAX).map(|_| auth_state.count_call()).collect()
+        let requests = |auth_state: &Arc<AuthState>| -> Vec<_> {
+            (0..REQUESTS_MAX)
+                .map(|_| auth_state.count_request())
+                .collect()
         };
-        drop(calls(&modest));
-        let _in_flight = [calls(&user), calls(&busy)];
+        drop(requests(&modest));
+        let _in_flight = [requests(&user), requests(&busy)];
         assert!(!busy.closed.is_cancelled());
-        let _too_many = modest.count_call();
+        let _too_many = modest.count_request();
         let closed = [user, modest, busy].map(|auth_state| auth_state.closed.is_cancelled());
         assert_eq!(closed, [false, false, true]);
     }

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tonic::codegen::tokio_stream::StreamExt;
 
-use super::anonymous::Call;
+use super::anonymous::RequestGuard;
 use super::coalesce::Coalescing;
 use super::connections::{Client, Clients, Connection};
 use super::handler::Handler;
@@ -31,7 +31,7 @@ use super::response_memory;
 
 /// The maximum number of concurrent requests per connection. Clients queue any further requests
 /// themselves.
-const CALLS_MAX: u32 = 10_000;
+const STREAMS_MAX: u32 = 10_000;
 /// The HTTP/2 connection window. The window does not limit memory use, because incoming data is
 /// read immediately. The window must be large, because the HTTP/2 library counts each small frame
 /// as 256 bytes and disconnects a client whose burst of frames exceeds half of the window.
@@ -113,11 +113,11 @@ fn builder(streams_max: Option<u32>) -> Builder<TokioExecutor> {
         .http2()
         .timer(TokioTimer::new())
         .keep_alive_interval(PING_INTERVAL)
-        .max_concurrent_streams(CALLS_MAX.min(streams_max.unwrap_or(CALLS_MAX)))
+        .max_concurrent_streams(STREAMS_MAX.min(streams_max.unwrap_or(STREAMS_MAX)))
         // Allow a client to reset all of its concurrent requests at once, because their deadlines
         // may expire together. A limit is still needed, because a client could otherwise open and
         // reset streams faster than the server drops them.
-        .max_pending_accept_reset_streams(CALLS_MAX as usize)
+        .max_pending_accept_reset_streams(STREAMS_MAX as usize)
         .initial_connection_window_size(WINDOW_BYTES);
     builder
 }
@@ -141,7 +141,7 @@ impl ConnectionState {
             request_budget,
             ..
         } = &self.connection;
-        let anonymous = auth_state.count_call().map(Arc::new);
+        let anonymous = auth_state.count_request().map(Arc::new);
         let framing = if is_grpc(&request) {
             self.uses_grpc.store(true, Ordering::Relaxed);
             match request.headers_mut().entry("grpc-encoding") {
@@ -178,8 +178,8 @@ impl ConnectionState {
             };
             let response = response_memory::hold(response);
             Ok(match anonymous {
-                Some(call) if self.connection.auth_state.is_anonymous() => {
-                    response.map(|body| until_sent(body, call))
+                Some(guard) if self.connection.auth_state.is_anonymous() => {
+                    response.map(|body| until_sent(body, guard))
                 }
                 _ => response,
             })
@@ -204,10 +204,10 @@ impl ConnectionState {
 
 /// Counts a request as in flight until its response has been sent. Attaching the guard to the body
 /// is not enough, because the HTTP library drops the body before sending the last bytes.
-fn until_sent(body: Body, call: Arc<Call>) -> Body {
+fn until_sent(body: Body, guard: Arc<RequestGuard>) -> Body {
     struct Unsent(
         Bytes,
-        #[expect(dead_code, reason = "held only for its destructor")] Arc<Call>,
+        #[expect(dead_code, reason = "held only for its destructor")] Arc<RequestGuard>,
     );
     impl AsRef<[u8]> for Unsent {
         fn as_ref(&self) -> &[u8] {
@@ -215,7 +215,7 @@ fn until_sent(body: Body, call: Arc<Call>) -> Body {
         }
     }
     Body::new(body.map_frame(move |frame| {
-        frame.map_data(|bytes| Bytes::from_owner(Unsent(bytes, Arc::clone(&call))))
+        frame.map_data(|bytes| Bytes::from_owner(Unsent(bytes, Arc::clone(&guard))))
     }))
 }
 

@@ -9,7 +9,7 @@ use littleraft_api::etcdserverpb::response_op::Response;
 use super::disk::DiskView;
 use super::error::{Rejection, StoreError};
 use super::execute::CommandResponse;
-use super::range::{Page, Selection};
+use super::range::{RangeResult, Selection};
 
 /// The maximum number of keys that are read inline, without moving to a blocking thread.
 const SHORT_MAX: usize = 100;
@@ -60,39 +60,39 @@ impl PendingResponse {
             selected,
             view,
         } = self;
-        let mut pages = selected
+        let mut results = selected
             .into_iter()
             .map(|selected| match (selected, &view) {
                 (Some(selected), Some(view)) => selected.read(view),
-                _ => Ok(Page::default()),
+                _ => Ok(RangeResult::default()),
             });
         match &mut response {
-            CommandResponse::DeleteRange(deletion) => deletion.prev_kvs = next(&mut pages)?.kvs,
-            CommandResponse::Txn(txn) => fill(txn, &mut pages)?,
+            CommandResponse::DeleteRange(deletion) => deletion.prev_kvs = next(&mut results)?.kvs,
+            CommandResponse::Txn(txn) => fill(txn, &mut results)?,
             _ => {}
         }
         Ok(response)
     }
 }
 
-type Pages<'a> = &'a mut dyn Iterator<Item = Result<Page, StoreError>>;
+type RangeResults<'a> = &'a mut dyn Iterator<Item = Result<RangeResult, StoreError>>;
 
-fn next(pages: Pages<'_>) -> Result<Page, StoreError> {
-    pages
+fn next(results: RangeResults<'_>) -> Result<RangeResult, StoreError> {
+    results
         .next()
         .expect("each range and deletion should have a selection")
 }
 
-fn fill(txn: &mut TxnResponse, pages: Pages<'_>) -> Result<(), StoreError> {
+fn fill(txn: &mut TxnResponse, results: RangeResults<'_>) -> Result<(), StoreError> {
     let responses = txn.responses.iter_mut();
     for response in responses.filter_map(|op| op.response.as_mut()) {
         match response {
             Response::ResponseRange(range) => {
-                let Page { kvs, more, count } = next(pages)?;
+                let RangeResult { kvs, more, count } = next(results)?;
                 (range.kvs, range.more, range.count) = (kvs, more, count);
             }
-            Response::ResponseDeleteRange(deletion) => deletion.prev_kvs = next(pages)?.kvs,
-            Response::ResponseTxn(nested) => fill(nested, pages)?,
+            Response::ResponseDeleteRange(deletion) => deletion.prev_kvs = next(results)?.kvs,
+            Response::ResponseTxn(nested) => fill(nested, results)?,
             Response::ResponsePut(_) => {}
         }
     }

@@ -270,10 +270,10 @@ pub fn ignore_value_keys(command: &Kind) -> Vec<&[u8]> {
 
 fn ignore_value_keys_in(txn: &TxnRequest) -> Vec<&[u8]> {
     let ops = txn.success.iter().chain(&txn.failure);
-    let kept = ops.flat_map(|op| match &op.request {
+    let keys = ops.flat_map(|op| match &op.request {
         Some(Request::RequestPut(put)) if put.ignore_value => vec![&put.key[..]],
         Some(Request::RequestTxn(nested)) => ignore_value_keys_in(nested),
         _ => Vec::new(),
     });
-    kept.collect()
+    keys.collect()
 }

@@ -245,8 +245,8 @@ impl Disk {
         }
     }
 
-    /// Returns a view of the current contents, or of the old contents while an
-    /// [exchange](Self::begin_replace) is in progress.
+    /// Returns a view of the current contents, or of the old contents while a
+    /// [replacement](Self::begin_replace) is in progress.
     ///
     /// # Errors
     ///
@@ -581,7 +581,7 @@ impl DiskWrite {
         not_found.map_or(Ok(()), |revision| Err(missing(&self.health, revision)))
     }
 
-    /// Durably commits the changes together with the new checkpoint `checkpoint`.
+    /// Durably commits the changes together with `checkpoint`.
     ///
     /// # Errors
     ///

@@ -83,7 +83,7 @@ pub use lease_deadlines::{LeaseQuery, LeaseQueryResponse, LeaseTime};
 use lookup::{LazyView, RequestView, header};
 use maintenance::{Maintenance, Signal};
 pub use permissions::{AuthRejection, ROOT};
-pub use range::Page;
+pub use range::RangeResult;
 use range::{Horizon, Selection};
 pub use range_stream::{CHUNK_BYTES, RangeStream};
 pub use record::{Record, Revision};
@@ -403,7 +403,7 @@ impl Reader {
     /// # Errors
     ///
     /// Returns an error if the revision is compacted or in the future, or the store is corrupt.
-    pub fn range(&self, request: &RangeRequest) -> Result<(Page, i64), Rejection> {
+    pub fn range(&self, request: &RangeRequest) -> Result<(RangeResult, i64), Rejection> {
         self.range_if(request, |_| Ok(()))
     }
 
@@ -416,7 +416,7 @@ impl Reader {
         &self,
         caller: &Caller,
         request: &RangeRequest,
-    ) -> Result<(Page, i64), Rejection> {
+    ) -> Result<(RangeResult, i64), Rejection> {
         self.range_if(request, |state| {
             let effective_permissions = state.auth.effective_permissions(caller)?;
             effective_permissions.read(&request.key, &request.range_end)
@@ -427,7 +427,7 @@ impl Reader {
         &self,
         request: &RangeRequest,
         permit: impl Fn(&State) -> Result<(), Rejection>,
-    ) -> Result<(Page, i64), Rejection> {
+    ) -> Result<(RangeResult, i64), Rejection> {
         let queue_permit = self
             .shared
             .scan_permit(&[KeyRange::new(&request.key, &request.range_end)]);
@@ -440,8 +440,8 @@ impl Reader {
         let view = self.shared.disk.view()?;
         drop(state);
         drop(queue_permit);
-        let page = selection.choose(&Budget::new(None))?.read(&view)?;
-        Ok((page, horizon.revision))
+        let result = selection.choose(&Budget::new(None))?.read(&view)?;
+        Ok((result, horizon.revision))
     }
 
     /// Runs a read-only transaction on behalf of `caller`, with the same limits as a transaction in
@@ -482,8 +482,8 @@ impl Reader {
         drop(queue_permit);
         let mut responses = Vec::with_capacity(selected.len());
         for selection in selected {
-            let page = selection.choose(&budget)?.read(view)?;
-            let range = page.response(horizon.revision);
+            let result = selection.choose(&budget)?.read(view)?;
+            let range = result.response(horizon.revision);
             let response = Some(Response::ResponseRange(range));
             responses.push(ResponseOp { response });
         }

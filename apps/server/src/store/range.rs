@@ -74,7 +74,7 @@ pub struct Selection {
 
 /// The result of a range request.
 #[derive(Debug, Default, PartialEq)]
-pub struct Page {
+pub struct RangeResult {
     /// The keys with their values, up to the limit.
     pub kvs: Vec<KeyValue>,
     /// Whether the limit excluded some keys.
@@ -83,7 +83,7 @@ pub struct Page {
     pub count: i64,
 }
 
-impl Page {
+impl RangeResult {
     /// Converts the result to a range response at `revision`, for use in a transaction response.
     pub fn response(self, revision: i64) -> RangeResponse {
         let Self { kvs, more, count } = self;
@@ -153,7 +153,7 @@ impl Selection {
     /// # Errors
     ///
     /// Returns an error if a record is unreadable or corrupt.
-    pub fn read(mut self, view: &DiskView) -> Result<Page, StoreError> {
+    pub fn read(mut self, view: &DiskView) -> Result<RangeResult, StoreError> {
         if self.is_by_value() {
             self.sort_by_value_and_limit(view)?;
         }
@@ -161,7 +161,7 @@ impl Selection {
         for found in self.found {
             kvs.push(found.key_value(self.request.keys_only, view)?);
         }
-        Ok(Page {
+        Ok(RangeResult {
             kvs,
             more: self.more,
             count: self.count,

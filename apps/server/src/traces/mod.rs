@@ -1,7 +1,7 @@
 //! OpenTelemetry tracing. Each request is a span, named as in etcd.
 
-mod call;
 mod export;
+mod span;
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::{Sampler, SdkTracer, SdkTracerProvider};
 
 use crate::config::TraceConfig;
-pub(crate) use call::CallSpan;
 use export::Exporter;
+pub(crate) use span::RequestSpan;
 
 /// The timeout for exporting the remaining spans at shutdown.
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
@@ -53,8 +53,8 @@ impl Traces {
 
     /// Starts a span for a request to `method`, such as `etcdserverpb.KV/Put`, if the request is
     /// sampled.
-    pub(crate) fn begin(&self, method: &str, headers: &HeaderMap) -> Option<CallSpan> {
-        CallSpan::begin(&self.tracer, method, headers)
+    pub(crate) fn begin(&self, method: &str, headers: &HeaderMap) -> Option<RequestSpan> {
+        RequestSpan::begin(&self.tracer, method, headers)
     }
 
     /// Flushes the queued spans, with a short timeout.

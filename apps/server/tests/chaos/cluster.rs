@@ -215,7 +215,7 @@ impl Cluster {
         }
     }
 
-    /// Replaces the server in slot `slot` with one that has a new name and an empty disk.
+    /// Replaces the server in `slot` with one that has a new name and an empty disk.
     pub async fn replace(&mut self, slot: usize, by_witness: bool) -> Result<(), String> {
         let old = self.members[slot].id;
         self.members[slot].expect_exit();
@@ -263,7 +263,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the server in slot `slot` is a voter.
+    /// Waits until the server in `slot` is a voter.
     pub async fn wait_until_voter(&mut self, slot: usize) -> Result<(), String> {
         let peer = self.members[slot].address.peer();
         let started_at = Instant::now();
@@ -284,7 +284,7 @@ impl Cluster {
     }
 
     /// Sends a request to each server in turn until the request succeeds, skipping the server in
-    /// slot `slot`.
+    /// `slot`.
     async fn with_client<T, Reply>(
         &self,
         slot: usize,

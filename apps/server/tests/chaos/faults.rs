@@ -107,15 +107,15 @@ impl Fault {
             }
             Self::OneWay => one_way(cluster, target, &rest, rng),
             Self::Bridge => {
-                let left = &slots[1..3];
+                let one_side = &slots[1..3];
                 let right = &slots[3..];
                 let state = random_failure(rng);
-                close(cluster, left, right, state);
-                close(cluster, right, left, state);
-                let left = names(cluster, left);
+                close(cluster, one_side, right, state);
+                close(cluster, right, one_side, state);
+                let one_side = names(cluster, one_side);
                 let right = names(cluster, right);
                 format!(
-                    "only {} reaches both {left} and {right}: {state:?}",
+                    "only {} reaches both {one_side} and {right}: {state:?}",
                     cluster.name(one)
                 )
             }

@@ -51,12 +51,15 @@ impl Watches {
             .send(request(first))
             .await
             .expect("request should be queued");
-        let mut call = Request::new(receiver);
+        let mut streaming_request = Request::new(receiver);
         if let Some((name, value)) = metadata {
             let value = value.parse().expect("value should be valid metadata");
-            call.metadata_mut().insert(name, value);
+            streaming_request.metadata_mut().insert(name, value);
         }
-        let responses = WatchClient::new(channel).watch(call).await?.into_inner();
+        let responses = WatchClient::new(channel)
+            .watch(streaming_request)
+            .await?
+            .into_inner();
         Ok(Self {
             requests,
             responses,

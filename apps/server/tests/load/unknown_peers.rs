@@ -101,35 +101,35 @@ fn garbage_on_both_ports_changes_nothing() {
 #[test]
 fn replica_of_another_cluster_is_rejected() {
     block_on(async {
-        let mut three = cluster_without_elections().await;
-        let writer = three.write_with_long_timeout(4);
-        let before = term(&three).await;
+        let mut running = cluster_without_elections().await;
+        let writer = running.write_with_long_timeout(4);
+        let before = term(&running).await;
         let own = free_url();
         let mut initial_members = vec![format!("unknown={own}")];
         for replica in 0..COUNT {
-            let address = three.replicas.peer_address(replica);
+            let address = running.replicas.peer_address(replica);
             initial_members.push(format!("{replica}=http://{address}"));
         }
         let args = ["serve", "--name=unknown", "--initial-cluster-token=other"];
         let cluster = initial_members.join(",");
         let mut unknown = Server::start_member(PROGRAM.as_ref(), &args, &own, &cluster);
-        three
-            .until("the leader to log the reason", async |three| {
-                let mut logs =
-                    (0..COUNT).flat_map(|replica| fs::read_to_string(three.replicas.log(replica)));
+        running
+            .until("the leader to log the reason", async |running| {
+                let mut logs = (0..COUNT)
+                    .flat_map(|replica| fs::read_to_string(running.replicas.log(replica)));
                 logs.any(|log| log.contains("cannot admit replica"))
                     .then_some(())
             })
             .await;
-        three
+        running
             .until("the rejected peer to log the reason", async |_| {
                 unknown.logged().contains("does not list").then_some(())
             })
             .await;
-        three.wait_for_writes(&writer, 50).await;
-        assert_eq!(term(&three).await, before, "an election took place");
+        running.wait_for_writes(&writer, 50).await;
+        assert_eq!(term(&running).await, before, "an election took place");
         unknown.kill();
-        finish_and_verify(&mut three, writer).await;
+        finish_and_verify(&mut running, writer).await;
     });
 }
 
@@ -138,13 +138,13 @@ fn replica_of_another_cluster_is_rejected() {
 fn proposals_beyond_queue_limit_are_rejected() {
     block_on(async {
         let mut cluster = TestCluster::new(&[]);
-        let alone = 0;
+        let lone_replica = 0;
         let others = 1..COUNT;
         // This extends the request timeout to 45 s. On a busy host, filling the queue and
         // restarting the others can take longer than the default.
         cluster
             .replicas
-            .start_with(alone, &["--election-timeout=20000"]);
+            .start_with(lone_replica, &["--election-timeout=20000"]);
         others
             .clone()
             .for_each(|replica| cluster.replicas.start(replica));
@@ -156,12 +156,12 @@ fn proposals_beyond_queue_limit_are_rejected() {
             .until(
                 "the remaining replica to lose its leader",
                 async |cluster| {
-                    let status = cluster.clients[alone].status(TIMEOUT).await.ok()?;
+                    let status = cluster.clients[lone_replica].status(TIMEOUT).await.ok()?;
                     (status.leader == 0).then_some(())
                 },
             )
             .await;
-        let channel = cluster.channel(alone).await;
+        let channel = cluster.channel(lone_replica).await;
         let mut puts = tokio::task::JoinSet::new();
         let value = Bytes::from(vec![b'x'; 1 << 20]);
         for number in 0..80 {

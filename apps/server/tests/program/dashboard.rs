@@ -93,8 +93,8 @@ fn dashboard_is_available_without_quorum() {
     assert!(frames(&dashboard, ROOT).any(|frame| all_running(&frame)));
     servers[1].kill();
     servers[2].kill();
-    let alone = [Condition::Runs, Condition::Silent, Condition::Silent];
-    assert!(frames(&dashboard, ROOT).any(|frame| conditions(&frame) == alone));
+    let one_running = [Condition::Runs, Condition::Silent, Condition::Silent];
+    assert!(frames(&dashboard, ROOT).any(|frame| conditions(&frame) == one_running));
 }
 
 #[test]

@@ -74,9 +74,13 @@ fn low_open_file_limit_is_not_blamed_on_disk_or_port() {
             .args(["-c", &limited, PROGRAM])
             .args(server.0.args());
         let logged = ctl::text(&output(&mut command).stderr);
-        let is_blamed = |what: &&str| logged.contains(what);
+        let is_mentioned = |what: &&str| logged.contains(what);
         let others = ["check the disk", "choose another"];
-        assert_eq!(others.iter().find(|hint| is_blamed(hint)), None, "{logged}");
+        assert_eq!(
+            others.iter().find(|hint| is_mentioned(hint)),
+            None,
+            "{logged}"
+        );
         hints += usize::from(logged.contains("raise the limit on open files (`ulimit -n`)"));
     }
     assert!(hints > 2, "{hints}");

@@ -112,10 +112,10 @@ fn store_round_trips_through_etcd_format() {
             read(&file, bytes - HASH_BYTES).expect("snapshot should be valid");
         let mut store = &store[..];
         let mut expected = SnapshotReader::begin(&mut store).expect("snapshot should be valid");
-        let point = snapshot.checkpoint();
+        let checkpoint = snapshot.checkpoint();
         let before = expected.checkpoint().clone();
         assert_eq!(
-            (point.revision, point.compacted),
+            (checkpoint.revision, checkpoint.compacted),
             (before.revision, before.compacted)
         );
         let leases = |checkpoint: &littleraft_server::store::Checkpoint| {
@@ -126,8 +126,8 @@ fn store_round_trips_through_etcd_format() {
                 .map(|lease| (lease.id, lease.ttl));
             leases.collect::<Vec<_>>()
         };
-        assert_eq!(leases(point), leases(&before));
-        let auth = &point.registry.auth;
+        assert_eq!(leases(checkpoint), leases(&before));
+        let auth = &checkpoint.registry.auth;
         let before = &before.registry.auth;
         assert_eq!((auth.enabled, auth.revision), (true, before.revision));
         assert_eq!(auth.roles, before.roles);

@@ -252,9 +252,9 @@ fn unauthorized_write_never_enters_the_log() {
         let channel = with_users(&server).await;
         let token = authenticate(&channel, "guest").await;
         let proposals = || {
-            let page = http(server.address(), "/metrics");
+            let response = http(server.address(), "/metrics");
             let name = "etcd_server_proposals_committed_total ";
-            let line = page.lines().find_map(|line| line.strip_prefix(name));
+            let line = response.lines().find_map(|line| line.strip_prefix(name));
             line.expect("field should be present")
                 .parse::<u64>()
                 .expect("value should be a number")
@@ -303,11 +303,11 @@ fn unauthenticated_endpoints_reveal_no_keys_or_users() {
             .expect("root should be allowed to write");
     });
     for path in ["/health", "/version", "/metrics", "/debug/vars"] {
-        let page = http(server.address(), path);
-        assert!(page.starts_with("HTTP/1.1 200"), "{page}");
+        let response = http(server.address(), path);
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
         assert!(
-            !page.contains("hidden-key") && !page.contains("guest"),
-            "{page}"
+            !response.contains("hidden-key") && !response.contains("guest"),
+            "{response}"
         );
     }
 }
@@ -401,11 +401,11 @@ fn lagging_member_enforces_newly_enabled_authentication() {
 
 #[test]
 fn dashboard_streams_are_limited_and_use_one_file_each() {
-    let page = format!("127.0.0.1:{}", free_port());
-    let server = Server::single_with(&["--listen-dashboard-urls", &format!("http://{page}")]);
+    let response = format!("127.0.0.1:{}", free_port());
+    let server = Server::single_with(&["--listen-dashboard-urls", &format!("http://{response}")]);
     block_on(async { fill(&server.channel().await, 1).await });
     let open = |_| {
-        let mut stream = TcpStream::connect(&page).expect("server should accept connections");
+        let mut stream = TcpStream::connect(&response).expect("server should accept connections");
         let sent = stream.write_all(b"GET /frames HTTP/1.0\r\n\r\n");
         sent.expect("request should be sent");
         let mut stream = BufReader::new(stream);
@@ -416,9 +416,12 @@ fn dashboard_streams_are_limited_and_use_one_file_each() {
         (status.contains(" 200 "), stream)
     };
     let before = count(&server, "fd");
-    let pages: Vec<_> = (0..100).map(open).collect();
+    let responses: Vec<_> = (0..100).map(open).collect();
     assert!(count(&server, "fd") - before < 100);
-    assert_eq!(pages.iter().filter(|(is_shown, _)| *is_shown).count(), 64);
+    assert_eq!(
+        responses.iter().filter(|(is_shown, _)| *is_shown).count(),
+        64
+    );
 }
 
 /// jetcd cancels its watch, closes the request stream, and waits for the response stream to end.

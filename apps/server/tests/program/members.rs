@@ -264,10 +264,10 @@ fn priority_moves_leadership() {
     retry(&all, &["member", "set-priority", &id, "7"]);
     until("the transfer", || leader(&all).as_ref() == Some(&id));
     until("the metric", || {
-        let mut pages = servers
+        let mut responses = servers
             .iter()
             .map(|server| crate::common::http(server.address(), "/metrics"));
-        pages.any(|page| page.contains("\nlittle_raft_priority 7\n"))
+        responses.any(|response| response.contains("\nlittle_raft_priority 7\n"))
     });
     rejected(
         &all,

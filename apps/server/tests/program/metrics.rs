@@ -6,9 +6,8 @@ use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::time::Instant;
 
-use littleraft_test_support::{eventually_async, skipped, until};
+use littleraft_test_support::{eventually, eventually_async, skipped, until};
 
 use crate::common::timeouts;
 use crate::common::{Server, TIMEOUT, TWO_AND_A_WITNESS, free_url, http};
@@ -134,16 +133,16 @@ fn write_and_its_fsync_are_counted_and_timed() {
         client.put("", "1", TIMEOUT).await;
     });
     let address = metrics_url.trim_start_matches("http://");
-    let started_at = Instant::now();
-    let after = loop {
+    // A request is counted just after its response is sent.
+    let after = eventually(|| {
         let metrics = http(address, "/metrics");
         let counts = ["OK", "InvalidArgument"].map(|code| value(&metrics, &calls(code)));
         if counts == [Some(1.0); 2] {
-            break metrics;
+            Ok(metrics)
+        } else {
+            Err(format!("{counts:?}"))
         }
-        // A request is counted just after its response is sent.
-        assert!(started_at.elapsed() < TIMEOUT, "{counts:?}");
-    };
+    });
     for series in [
         "etcd_disk_wal_fsync_duration_seconds_count",
         r#"grpc_server_handling_seconds_count{grpc_method="Put",grpc_service="etcdserverpb.KV",grpc_type="unary"}"#,

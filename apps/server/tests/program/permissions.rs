@@ -72,21 +72,21 @@ impl Decoder for AnyMessage {
 }
 
 /// A method with a request for it.
-struct Call {
+struct MethodCall {
     service: &'static str,
     method: &'static str,
     request: Bytes,
 }
 
-fn call(service: &'static str, method: &'static str, request: impl Message) -> Call {
-    Call {
+fn call(service: &'static str, method: &'static str, request: impl Message) -> MethodCall {
+    MethodCall {
         service,
         method,
         request: request.encode_to_vec().into(),
     }
 }
 
-impl Call {
+impl MethodCall {
     /// Returns the name as in `apps/docs/etcd-compatibility.md`.
     fn name(&self) -> String {
         let service = self.service.rsplit('.').next().unwrap_or_default();
@@ -211,7 +211,7 @@ fn permission(key: &'static str) -> Permission {
     }
 }
 
-fn kv() -> Vec<Call> {
+fn kv() -> Vec<MethodCall> {
     const KV: &str = "etcdserverpb.KV";
     let delete = |key: &'static str| DeleteRangeRequest {
         key: key.into(),
@@ -234,7 +234,7 @@ fn kv() -> Vec<Call> {
     ]
 }
 
-fn leases() -> Vec<Call> {
+fn leases() -> Vec<MethodCall> {
     const LEASE: &str = "etcdserverpb.Lease";
     let keep_alive = |id| LeaseKeepAliveRequest { id };
     let time_to_live = |id, keys| LeaseTimeToLiveRequest { id, keys };
@@ -252,7 +252,7 @@ fn leases() -> Vec<Call> {
     ]
 }
 
-fn locks_and_elections() -> Vec<Call> {
+fn locks_and_elections() -> Vec<MethodCall> {
     const ELECTION: &str = "v3electionpb.Election";
     let leader = Some(LeaderKey {
         name: ROOT_KEY.into(),
@@ -295,7 +295,7 @@ fn locks_and_elections() -> Vec<Call> {
 
 /// Returns the requests to the Auth service. They change nothing, because they refer to a user and
 /// a role named `none`, which do not exist.
-fn auth() -> Vec<Call> {
+fn auth() -> Vec<MethodCall> {
     const AUTH: &str = "etcdserverpb.Auth";
     let none = || "none".to_owned();
     let name = none();
@@ -355,7 +355,7 @@ fn auth() -> Vec<Call> {
     ]
 }
 
-fn cluster_and_maintenance() -> Vec<Call> {
+fn cluster_and_maintenance() -> Vec<MethodCall> {
     const CLUSTER: &str = "etcdserverpb.Cluster";
     const MAINTENANCE: &str = "etcdserverpb.Maintenance";
     let urls = || vec!["http://127.0.0.1:1".to_owned()];
@@ -402,10 +402,10 @@ fn cluster_and_maintenance() -> Vec<Call> {
 }
 
 /// Returns all requests. The last one disables authentication.
-fn calls() -> Vec<Call> {
+fn calls() -> Vec<MethodCall> {
     let disable = call("etcdserverpb.Auth", "AuthDisable", AuthDisableRequest {});
     let groups = [kv(), leases(), locks_and_elections(), auth()];
-    let mut calls: Vec<Call> = groups.into_iter().flatten().collect();
+    let mut calls: Vec<MethodCall> = groups.into_iter().flatten().collect();
     calls.extend(cluster_and_maintenance());
     calls.push(disable);
     calls
@@ -481,7 +481,7 @@ fn every_method_is_covered() {
         let is_method = name.contains('.') && !name.starts_with('-');
         is_method && !description.starts_with("extension")
     });
-    let called: BTreeSet<String> = calls().iter().map(Call::name).collect();
+    let called: BTreeSet<String> = calls().iter().map(MethodCall::name).collect();
     let methods: BTreeSet<String> = methods.map(|(name, _)| name.to_owned()).collect();
     assert_eq!(called, methods);
 }

@@ -82,7 +82,10 @@ fn password_prompt_disables_echo() {
         .write_all(b"secret\n")
         .expect("input should be written");
     // There is no server at this endpoint.
-    assert_eq!(wait_with_timeout(child, TEST_TIMEOUT).status.code(), Some(1));
+    assert_eq!(
+        wait_with_timeout(child, TEST_TIMEOUT).status.code(),
+        Some(1)
+    );
     // Echo is enabled again.
     keyboard
         .write_all(b"open\n")

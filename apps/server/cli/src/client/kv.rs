@@ -18,8 +18,8 @@ macro_rules! send_request {
         let call = |channel: $crate::client::credentials::AuthenticatedChannel| {
             let request = $crate::client::endpoints::clone_request(&request);
             async move {
-                let answer = $client::new(channel).$method(request).await;
-                answer.map(tonic::Response::into_inner)
+                let response = $client::new(channel).$method(request).await;
+                response.map(tonic::Response::into_inner)
             }
         };
         $endpoints.first($kind, call).await

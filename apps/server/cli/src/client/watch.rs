@@ -158,8 +158,8 @@ impl Session<'_> {
         let requests: Vec<WatchRequest> = created.map(request).collect();
         let mut has_warned = false;
         loop {
-            let open_stream = |channel| open(channel, requests.clone());
-            match self.endpoints.first(Kind::Read, open_stream).await {
+            let send_request = |channel| open(channel, requests.clone());
+            match self.endpoints.first(Kind::Read, send_request).await {
                 Err(error @ (ClientError::Unreachable(_) | ClientError::Unavailable(_))) => {
                     if !has_warned {
                         eprintln!("little-raft: {error}; retrying");
@@ -272,13 +272,13 @@ impl Session<'_> {
 
 async fn open(channel: AuthenticatedChannel, first: Vec<WatchRequest>) -> Result<Stream, Status> {
     let (requests, receiver) = channel_for(first);
-    let mut open_stream = Request::new(receiver);
+    let mut request = Request::new(receiver);
     // A member without a leader would send no events. The `hasleader` metadata makes such a member
     // reject the request instead, so that the client can fail over.
     let value = "true".parse().expect("literal should be valid metadata");
-    open_stream.metadata_mut().insert("hasleader", value);
+    request.metadata_mut().insert("hasleader", value);
     let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
-    let responses = client.watch(open_stream).await.map(Response::into_inner)?;
+    let responses = client.watch(request).await.map(Response::into_inner)?;
     Ok(Stream {
         requests,
         responses,

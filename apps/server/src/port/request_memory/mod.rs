@@ -40,7 +40,7 @@ const TOTAL_BYTES_MAX: usize = 512 << 20;
 /// The maximum message size on an unauthenticated connection.
 const ANONYMOUS_MESSAGE_BYTES_MAX: usize = 16 << 10;
 /// The maximum number of bytes buffered per request on an unauthenticated connection.
-const ANONYMOUS_CALL_BYTES_MAX: usize = 64 << 10;
+const ANONYMOUS_REQUEST_BYTES_MAX: usize = 64 << 10;
 /// The idle timeout for draining a body after its handler has stopped reading.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -56,13 +56,13 @@ pub(crate) struct RequestBudget {
 struct BudgetState {
     bytes: usize,
     /// The requests with buffered data, oldest first.
-    calls: BTreeMap<u64, Weak<Call>>,
+    requests: BTreeMap<u64, Weak<RequestState>>,
     last_number: u64,
 }
 
 /// The buffer between a request's body and its handler.
 #[derive(Default)]
-struct Call {
+struct RequestState {
     buffer: Mutex<Buffer>,
     /// Wakes the handler when the buffer changes.
     changed: Notify,
@@ -105,9 +105,9 @@ impl RequestBudget {
         framing: Framing,
         auth_state: &Arc<AuthState>,
     ) -> (Body, impl Future<Output = ()> + Send + use<>) {
-        let call = Arc::new(Call::default());
+        let request = Arc::new(RequestState::default());
         let messages = Messages {
-            call: Arc::clone(&call),
+            request: Arc::clone(&request),
             framing,
             auth_state: Arc::clone(auth_state),
             max_bytes: self.max_message_bytes,
@@ -122,8 +122,8 @@ impl RequestBudget {
             let mut body = body.into_data_stream().fuse();
             tokio::select! {
                 biased;
-                end = memory.read(&mut body, &call, &auth_state) => call.end(end),
-                () = call.ended.notified() => {}
+                end = memory.read(&mut body, &request, &auth_state) => request.end(end),
+                () = request.ended.notified() => {}
             }
             // Drain the rest of the body. The HTTP library treats frames for a dropped body as
             // errors, and closes the connection after too many such errors.
@@ -137,14 +137,14 @@ impl RequestBudget {
     async fn read(
         &self,
         body: &mut Fuse<BodyDataStream>,
-        call: &Arc<Call>,
+        request: &Arc<RequestState>,
         auth_state: &AuthState,
     ) -> Result<(), Status> {
         while let Some(bytes) = body.next().await {
             let bytes = bytes.map_err(|error| Status::from_error(error.into_inner()))?;
-            let buffered_bytes = self.append(call, &bytes)?;
-            self.reject_oldest_calls();
-            if buffered_bytes > ANONYMOUS_CALL_BYTES_MAX && auth_state.is_anonymous() {
+            let buffered_bytes = self.append(request, &bytes)?;
+            self.reject_oldest_requests();
+            if buffered_bytes > ANONYMOUS_REQUEST_BYTES_MAX && auth_state.is_anonymous() {
                 // The token in the connection's first request may not have been checked yet.
                 yield_now().await;
                 if auth_state.is_anonymous() {
@@ -156,31 +156,31 @@ impl RequestBudget {
     }
 
     /// Appends bytes to a request's buffer and returns the new length.
-    fn append(&self, call: &Arc<Call>, bytes: &[u8]) -> Result<usize, Status> {
+    fn append(&self, request: &Arc<RequestState>, bytes: &[u8]) -> Result<usize, Status> {
         let Buffer {
             bytes: buffered,
             permit,
             end,
-        } = &mut *call.buffer.lock();
+        } = &mut *request.buffer.lock();
         let connection_bytes = self.connection_bytes.load(Ordering::Relaxed);
         if end.is_some() || connection_bytes + bytes.len() > CONNECTION_BYTES_MAX {
             return Err(too_many_requests());
         }
         buffered.extend_from_slice(bytes);
-        let permit = permit.get_or_insert_with(|| Permit::new(self, call));
+        let permit = permit.get_or_insert_with(|| Permit::new(self, request));
         permit.resize(buffered.len());
-        call.changed.notify_one();
+        request.changed.notify_one();
         Ok(buffered.len())
     }
 
     /// Enforces the global limit by rejecting the requests with the oldest buffered data. This does
     /// not affect a well-behaved client, because such a client completes a message long before that
     /// message becomes the oldest.
-    fn reject_oldest_calls(&self) {
+    fn reject_oldest_requests(&self) {
         loop {
             let mut shared = self.shared.lock();
             let is_full = shared.bytes > TOTAL_BYTES_MAX;
-            let Some((_, oldest)) = is_full.then(|| shared.calls.pop_first()).flatten() else {
+            let Some((_, oldest)) = is_full.then(|| shared.requests.pop_first()).flatten() else {
                 return;
             };
             // Lock order: a buffer is always locked before `shared`.
@@ -192,7 +192,7 @@ impl RequestBudget {
     }
 }
 
-impl Call {
+impl RequestState {
     /// Ends the body. An error also discards the buffered bytes.
     fn end(&self, end: Result<(), Status>) {
         let mut buffer = self.buffer.lock();
@@ -206,7 +206,7 @@ impl Call {
 
 /// The handler's side of the buffer.
 struct Messages {
-    call: Arc<Call>,
+    request: Arc<RequestState>,
     framing: Framing,
     auth_state: Arc<AuthState>,
     max_bytes: usize,
@@ -224,7 +224,7 @@ impl Messages {
                 self.max_bytes
             };
             {
-                let mut buffer = self.call.buffer.lock();
+                let mut buffer = self.request.buffer.lock();
                 if let Some(length) = self.framing.find_end(&buffer.bytes, max_bytes)? {
                     let message = buffer.take(length);
                     drop(buffer);
@@ -235,14 +235,14 @@ impl Messages {
                     return end.map(|()| (length > 0).then(|| buffer.take(length)));
                 }
             }
-            self.call.changed.notified().await;
+            self.request.changed.notified().await;
         }
     }
 }
 
 impl Drop for Messages {
     fn drop(&mut self) {
-        self.call.ended.notify_one();
+        self.request.ended.notify_one();
     }
 }
 
@@ -271,11 +271,11 @@ struct Permit {
 }
 
 impl Permit {
-    fn new(memory: &RequestBudget, call: &Arc<Call>) -> Self {
+    fn new(memory: &RequestBudget, request: &Arc<RequestState>) -> Self {
         let mut shared = memory.shared.lock();
         shared.last_number += 1;
         let number = shared.last_number;
-        shared.calls.insert(number, Arc::downgrade(call));
+        shared.requests.insert(number, Arc::downgrade(request));
         Self {
             memory: memory.clone(),
             number,
@@ -296,6 +296,6 @@ impl Permit {
 impl Drop for Permit {
     fn drop(&mut self) {
         self.resize(0);
-        self.memory.shared.lock().calls.remove(&self.number);
+        self.memory.shared.lock().requests.remove(&self.number);
     }
 }

@@ -80,11 +80,11 @@ async fn messages_are_reassembled_from_any_split() {
 async fn connection_limit_rejects_the_newest_request() {
     let memory = RequestBudget::new(MESSAGE_BYTES_MAX);
     let auth_state = user().await;
-    let mut calls = Vec::new();
+    let mut requests = Vec::new();
     for _ in 0..3 {
-        calls.push(unfinished(&memory, &auth_state).await);
+        requests.push(unfinished(&memory, &auth_state).await);
     }
-    let rejections: Vec<_> = calls.iter_mut().map(rejection).collect();
+    let rejections: Vec<_> = requests.iter_mut().map(rejection).collect();
     assert_eq!(rejections, [None, None, Some(Code::ResourceExhausted)]);
 }
 
@@ -92,13 +92,17 @@ async fn connection_limit_rejects_the_newest_request() {
 async fn global_limit_rejects_the_oldest_request() {
     let first = RequestBudget::new(MESSAGE_BYTES_MAX);
     let auth_state = user().await;
-    let mut calls = Vec::new();
+    let mut requests = Vec::new();
     for _ in 0..=TOTAL_BYTES_MAX / MESSAGE_BYTES_MAX {
-        calls.push(unfinished(&first.next(), &auth_state).await);
+        requests.push(unfinished(&first.next(), &auth_state).await);
     }
     assert!(first.shared.lock().bytes <= TOTAL_BYTES_MAX);
-    assert_eq!(rejection(&mut calls[0]), Some(Code::ResourceExhausted));
-    assert!(calls[1..].iter_mut().all(|call| rejection(call).is_none()));
+    assert_eq!(rejection(&mut requests[0]), Some(Code::ResourceExhausted));
+    assert!(
+        requests[1..]
+            .iter_mut()
+            .all(|request| rejection(request).is_none())
+    );
 }
 
 #[tokio::test]
@@ -106,7 +110,7 @@ async fn unauthenticated_requests_have_tight_limits() {
     let memory = RequestBudget::new(MESSAGE_BYTES_MAX);
     let auth_state = AnonymousConnections::new().add(None).await;
     let large = vec![header(ANONYMOUS_MESSAGE_BYTES_MAX + 1)];
-    let many = vec![header(0); ANONYMOUS_CALL_BYTES_MAX];
+    let many = vec![header(0); ANONYMOUS_REQUEST_BYTES_MAX];
     for parts in [large, many] {
         let mut messages = call(&memory, &auth_state, Framing::Grpc, parts).await;
         assert_eq!(rejection(&mut messages), Some(Code::ResourceExhausted));

@@ -8,10 +8,10 @@ use super::*;
 fn events(reader: &Reader, filter: &EventFilter, mut from: i64) -> Vec<Event> {
     let mut all = Vec::new();
     while from <= reader.revision() {
-        let page = reader.events(filter, from, true).unwrap();
-        assert!(page.up_to >= from, "read should make progress");
-        all.extend(page.events);
-        from = page.up_to + 1;
+        let batch = reader.events(filter, from, true).unwrap();
+        assert!(batch.up_to >= from, "read should make progress");
+        all.extend(batch.events);
+        from = batch.up_to + 1;
     }
     all
 }

@@ -135,8 +135,8 @@ fn all() -> RangeRequest {
 fn contents(reader: &Reader, revision: i64) -> Result<Vec<(String, String)>, Rejection> {
     let request = RangeRequest { revision, ..all() };
     let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-    let (page, _) = reader.range(&request)?;
-    Ok(page
+    let (result, _) = reader.range(&request)?;
+    Ok(result
         .kvs
         .iter()
         .map(|kv| (text(&kv.key), text(&kv.value)))
@@ -166,8 +166,11 @@ fn only_writes_increment_the_revision() {
     store.apply(Kind::DeleteRange(delete("a", ""))).unwrap();
     store.apply(put("a", "3")).unwrap();
     assert_eq!(reader.revision(), 5);
-    let (page, _) = reader.range(&all()).unwrap();
-    assert_eq!((page.kvs[0].version, page.kvs[0].create_revision), (1, 5));
+    let (result, _) = reader.range(&all()).unwrap();
+    assert_eq!(
+        (result.kvs[0].version, result.kvs[0].create_revision),
+        (1, 5)
+    );
     assert_eq!(contents(&reader, 2), Ok(pairs(&[("a", "1")])));
     assert_eq!(contents(&reader, 3), Ok(pairs(&[("a", "2")])));
     assert_eq!(contents(&reader, 4), Ok(pairs(&[])));
@@ -317,7 +320,7 @@ fn operations_see_earlier_writes_but_compares_do_not() {
 #[test]
 fn missing_key_compares_as_zero_except_by_value() {
     let store = TestStore::in_memory();
-    let holds = |target: CompareTarget, result: CompareResult| {
+    let evaluate = |target: CompareTarget, result: CompareResult| {
         let compare = Compare {
             key: Bytes::from_static(b"missing"),
             target: target as i32,
@@ -335,10 +338,10 @@ fn missing_key_compares_as_zero_except_by_value() {
             .unwrap()
             .succeeded
     };
-    assert!(holds(CompareTarget::Create, CompareResult::Equal));
-    assert!(!holds(CompareTarget::Mod, CompareResult::Greater));
-    assert!(!holds(CompareTarget::Value, CompareResult::Equal));
-    assert!(!holds(CompareTarget::Value, CompareResult::NotEqual));
+    assert!(evaluate(CompareTarget::Create, CompareResult::Equal));
+    assert!(!evaluate(CompareTarget::Mod, CompareResult::Greater));
+    assert!(!evaluate(CompareTarget::Value, CompareResult::Equal));
+    assert!(!evaluate(CompareTarget::Value, CompareResult::NotEqual));
 }
 
 /// The data, the applied position and the library's state must be consistent with each other after

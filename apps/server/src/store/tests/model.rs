@@ -117,7 +117,7 @@ fn check(store: &TestStore, model: &Model, rng: &mut Rng) {
         min_mod_revision,
         ..all()
     };
-    let response = store.reader().range(&request).map(|(page, _)| page);
+    let response = store.reader().range(&request).map(|(result, _)| result);
     let at = if revision == 0 { newest } else { revision };
     if at > newest {
         return assert_eq!(response, Err(Rejection::FutureRevision));
@@ -141,26 +141,26 @@ fn check(store: &TestStore, model: &Model, rng: &mut Rng) {
         SortTarget::Value => kvs.sort_by_key(|kv| kv.value.clone()),
         _ => {}
     }
-    let page = response.unwrap();
-    assert_eq!(page.count, contents.len() as i64);
+    let result = response.unwrap();
+    assert_eq!(result.count, contents.len() as i64);
     let expected_count = if limit == 0 {
         kvs.len()
     } else {
         kvs.len().min(limit as usize)
     };
-    assert_eq!(page.more, expected_count < kvs.len());
+    assert_eq!(result.more, expected_count < kvs.len());
     if sort_order == SortOrder::Descend as i32 {
         // Ties may be ordered differently than in the model, so compare the keys as sets. The
         // comparison is possible only if the limit excluded no keys.
-        if !page.more {
+        if !result.more {
             let by_key = |mut kvs: Vec<KeyValue>| {
                 kvs.sort_by_key(|kv| kv.key.clone());
                 kvs
             };
-            assert_eq!(by_key(page.kvs), by_key(kvs));
+            assert_eq!(by_key(result.kvs), by_key(kvs));
         }
     } else {
-        assert_eq!(page.kvs, kvs[..expected_count]);
+        assert_eq!(result.kvs, kvs[..expected_count]);
     }
 }
 

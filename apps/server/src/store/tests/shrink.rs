@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use littleraft_test_support::until;
+
 use super::*;
 use crate::store::shrink::Defragmenter;
 
@@ -79,15 +81,7 @@ fn nearly_empty_file_is_defragmented_automatically() {
     let dir = TempDir::new().unwrap();
     let mut store = TestStore::new(Store::open(&store_file(&dir)).unwrap());
     fill_and_delete(&mut store, 100);
-    let started_at = Instant::now();
-    while bytes(&store_file(&dir)) > 10 * MIB {
-        assert!(
-            started_at.elapsed() < TIMEOUT,
-            "{}",
-            bytes(&store_file(&dir))
-        );
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    until("a small file", || bytes(&store_file(&dir)) <= 10 * MIB);
     let count = store.reader().range(&all()).unwrap().0.count;
     assert_eq!(count as usize, SMALL);
 }

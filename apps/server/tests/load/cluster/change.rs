@@ -22,7 +22,7 @@ pub enum Change {
 }
 
 impl Change {
-    async fn make(&self, clients: &[Client]) {
+    async fn apply(&self, clients: &[Client]) {
         for client in clients.iter().cycle() {
             if matches!(self.send_request(client).await, Ok(true)) {
                 return;
@@ -51,7 +51,7 @@ impl TestCluster {
         let mut clients = self.clients.clone();
         clients.rotate_left(first);
         tokio::spawn(async move {
-            let result = tokio::time::timeout(TIMEOUT, change.make(&clients)).await;
+            let result = tokio::time::timeout(TIMEOUT, change.apply(&clients)).await;
             result.unwrap_or_else(|_| panic!("timed out waiting for {change:?}"));
         })
     }

@@ -61,9 +61,10 @@ impl Collector {
     }
 
     /// Waits for the request span in `trace`.
-    pub async fn call(&self, trace: u128) -> Span {
-        let is_call = |span: &Span| span.trace_id == trace.to_be_bytes() && span.name.contains('/');
-        eventually_async(async || self.spans().into_iter().find(is_call).ok_or("no span")).await
+    pub async fn request_span(&self, trace: u128) -> Span {
+        let is_request =
+            |span: &Span| span.trace_id == trace.to_be_bytes() && span.name.contains('/');
+        eventually_async(async || self.spans().into_iter().find(is_request).ok_or("no span")).await
     }
 }
 

@@ -63,7 +63,7 @@ fn put_is_traced_as_one_span() {
         put(&server, Some((1, true)))
             .await
             .expect("put should succeed");
-        let call = collector.call(1).await;
+        let call = collector.request_span(1).await;
         assert_eq!(call.name, "etcdserverpb.KV/Put");
         assert_eq!(call.parent_span_id, PARENT.to_be_bytes());
         let code = attribute(&call, "rpc.response.status_code");
@@ -80,7 +80,7 @@ fn span_of_failed_put_has_an_error_status() {
         servers[1..].iter().for_each(pause);
         let failed = put(&servers[0], Some((1, true))).await;
         failed.expect_err("put should fail without a quorum");
-        let call = collector.call(1).await;
+        let call = collector.request_span(1).await;
         let code = attribute(&call, "rpc.response.status_code");
         assert_eq!(code.as_deref(), Some("UNAVAILABLE"));
         assert_eq!(
@@ -109,7 +109,7 @@ fn client_sampling_decision_overrides_sampling_rate() {
             put(&server, Some((2, true)))
                 .await
                 .expect("put should succeed");
-            let call = collector.call(2).await;
+            let call = collector.request_span(2).await;
             let sender = ["service.name", "service.instance.id"].map(|key| attribute(&call, key));
             assert_eq!(sender, [Some("etcd".into()), Some("one".into())]);
             let spans = collector.spans();

@@ -44,9 +44,9 @@ const FAILURES: [Code; 6] = [
 ];
 
 /// The span of a sampled request.
-pub(crate) struct CallSpan(sdk::Span);
+pub(crate) struct RequestSpan(sdk::Span);
 
-impl CallSpan {
+impl RequestSpan {
     pub(super) fn begin(tracer: &SdkTracer, method: &str, headers: &HeaderMap) -> Option<Self> {
         let client = TraceContextPropagator::new().extract(&Headers(headers));
         let builder = tracer.span_builder(method.to_owned());
