@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard};
 use std::{fs, io, mem};
 
 use littleraft_dashboard::frame::{Condition, Kind, PageEvent, Text};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::client::Client;
 use crate::error::DemoError;
@@ -222,6 +222,6 @@ impl Cluster {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("mutex should not be poisoned")
+        self.state.lock()
     }
 }

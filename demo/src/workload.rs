@@ -1,8 +1,9 @@
 //! Clients that write in the background, and the check that their writes have survived.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -52,7 +53,7 @@ impl Workload {
                         && cluster.client.put(id, &key, &key).await.is_ok()
                         && is_recorded
                     {
-                        lock(&ledger).0.push(key);
+                        ledger.lock().0.push(key);
                     }
                     sleep(PAUSE).await;
                 }
@@ -63,16 +64,12 @@ impl Workload {
     }
 
     pub fn acknowledged(&self) -> usize {
-        lock(&self.ledger).0.len()
+        self.ledger.lock().0.len()
     }
 
     pub fn stop(self) -> Ledger {
-        std::mem::take(&mut lock(&self.ledger))
+        std::mem::take(&mut self.ledger.lock())
     }
-}
-
-fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
-    ledger.lock().expect("mutex should not be poisoned")
 }
 
 impl Ledger {

@@ -118,7 +118,7 @@ impl ReadRound {
 }
 
 impl ProposalNumber {
-    /// The number in an entry that the leader has created by itself.
+    /// The number in an entry that no client proposed.
     pub(crate) const NONE: Self = Self(0);
 }
 

@@ -7,10 +7,12 @@ use std::future::{Future, poll_fn};
 use std::panic::{AssertUnwindSafe, RefUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::callback::catch_panic;
 use crate::channel::Permit;
@@ -278,7 +280,7 @@ impl<V> Slot<V> {
     }
 
     fn lock(&self) -> MutexGuard<'_, SlotState<V>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn has_ended(&self) -> bool {
@@ -335,7 +337,7 @@ impl<E: RequestError + Clone> Latch<E> {
 
     pub(crate) fn wait(&self) -> Pending<(), E> {
         let (responder, pending) = Responder::new();
-        let mut waiters = self.waiters.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiters = self.waiters.lock();
         waiters.retain(Responder::is_awaited);
         match self.outcome.get() {
             Some(outcome) => responder.send(outcome.clone()),
@@ -351,8 +353,7 @@ impl<E: RequestError + Clone> Latch<E> {
     /// Completes all waits. Only the first outcome counts.
     pub(crate) fn set(&self, outcome: Result<(), E>) {
         let outcome = self.outcome.get_or_init(|| outcome);
-        let waiters =
-            std::mem::take(&mut *self.waiters.lock().unwrap_or_else(PoisonError::into_inner));
+        let waiters = std::mem::take(&mut *self.waiters.lock());
         for waiter in waiters {
             waiter.send(outcome.clone());
         }
@@ -467,7 +468,7 @@ mod tests {
         }
         impl std::task::Wake for LockProbe {
             fn wake(self: Arc<Self>) {
-                let pending = self.pending.lock().expect("mutex should not be poisoned");
+                let pending = self.pending.lock();
                 let is_ready = pending.as_ref().is_some_and(Pending::is_ready);
                 self.sender
                     .send(is_ready)
@@ -483,7 +484,7 @@ mod tests {
         let (responder, mut pending) = Responder::<u8, Dropped>::new();
         let polled = Pin::new(&mut pending).poll(&mut Context::from_waker(&waker));
         assert!(polled.is_pending());
-        *probe.pending.lock().expect("mutex should not be poisoned") = Some(pending);
+        *probe.pending.lock() = Some(pending);
         thread::spawn(move || responder.send(Ok(1)));
         let is_ready = receiver.recv_timeout(Duration::from_secs(20));
         assert_eq!(is_ready, Ok(true), "the waker should not block");

@@ -4,19 +4,20 @@ use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
 
 use littleraft_core::Message;
 use littleraft_core::message::Body;
+use parking_lot::{Mutex, RwLock};
 
 use crate::acceptor;
 use crate::inbound::Inbound;
 use crate::link::{Frame, Link};
 use crate::shared::Shared;
 use crate::wake::Waker;
-use crate::{BindError, Handler, Options, Reason, Side, Tls, frame, lock};
+use crate::{BindError, Handler, Options, Reason, Side, Tls, frame};
 
 /// A bound address that is not accepting connections yet. Incoming connections wait until
 /// [`Listener::start`] is called.
@@ -91,7 +92,7 @@ impl Listener {
                 let shared = Arc::clone(&shared);
                 move || acceptor::run(&sockets, &shared)
             })?;
-        *lock(&shared.accepting) = Some(acceptor);
+        *shared.accepting.lock() = Some(acceptor);
         Ok(tcp)
     }
 }
@@ -182,7 +183,7 @@ impl Endpoint {
         let shared = &self.shared;
         {
             // Hold the `peers` lock so that no more peers can be added.
-            let peers = shared.peers.write().unwrap_or_else(PoisonError::into_inner);
+            let peers = shared.peers.write();
             shared.stopping.store(true, Ordering::Release);
             for peer in peers.values() {
                 peer.for_each_link(Link::stop);
@@ -190,10 +191,10 @@ impl Endpoint {
         }
         shared.acceptor.wake();
         // Join the acceptor first, so that no connection is accepted after the others are closed.
-        let acceptor = lock(&shared.accepting).take();
+        let acceptor = shared.accepting.lock().take();
         acceptor.into_iter().for_each(join);
         shared.inbound.close_all();
-        let threads = std::mem::take(&mut *lock(&shared.threads));
+        let threads = std::mem::take(&mut *shared.threads.lock());
         threads.into_iter().for_each(join);
     }
 }

@@ -1,13 +1,14 @@
 //! Tracks and limits the accepted connections.
 
 use std::ptr;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
 use littleraft_core::message::MessageClass;
+use parking_lot::{Mutex, MutexGuard};
 
+use crate::Reason;
 use crate::hello::{EndpointId, Greeting};
 use crate::stream::Stream;
-use crate::{Reason, lock};
 
 /// The maximum number of concurrent handshakes. Each of them occupies a thread until its deadline.
 const MAX_HANDSHAKES: usize = 64;
@@ -73,7 +74,7 @@ impl Inbound {
 
     /// Returns the connections whose reader thread is still running.
     fn live_connections(&self) -> MutexGuard<'_, Vec<Connection>> {
-        let mut connections = lock(&self.connections);
+        let mut connections = self.connections.lock();
         connections.retain(|connection| connection.stream.strong_count() > 0);
         connections
     }

@@ -62,17 +62,9 @@ mod tls;
 mod wake;
 mod writer;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub use endpoint::{Listener, Tcp};
 pub use error::{BindError, Reason, Rejection, Side};
 pub use hello::WIRE_VERSION;
 pub use options::Options;
 pub use shared::Handler;
 pub use tls::Tls;
-
-/// Locks `mutex`, ignoring poisoning. This is safe because the protected data is valid after every
-/// statement.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

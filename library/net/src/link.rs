@@ -11,12 +11,12 @@
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::{Buf, Bytes};
 use littleraft_core::message::MessageClass;
+use parking_lot::{Mutex, MutexGuard};
 
-use crate::lock;
 use crate::stream::Stream;
 use crate::tls::Session;
 use crate::wake::Waker;
@@ -106,7 +106,7 @@ impl Link {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+        self.state.lock()
     }
 
     /// Drops the queued appends of earlier terms, which would delay a new leader on a slow link.

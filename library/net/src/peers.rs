@@ -2,8 +2,8 @@
 //! they are idle.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, PoisonError};
 
 use littleraft_core::message::MessageClass;
 
@@ -62,7 +62,7 @@ impl Shared {
 
     /// Closes the links to the addresses that have not been used for the idle timeout.
     pub(crate) fn close_idle(&self) {
-        let mut peers = self.peers.write().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.peers.write();
         peers.retain(|_, peer| {
             let is_idle = peer.idle_sweeps.fetch_add(1, Ordering::Relaxed) >= SWEEPS;
             if is_idle {
@@ -90,7 +90,7 @@ impl Shared {
             ],
             idle_sweeps: AtomicU32::new(0),
         };
-        let mut peers = self.peers.write().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.peers.write();
         let limit = self.options.max_peers;
         if peers.len() >= limit {
             return Err(io::Error::other(format!("too many peers (limit: {limit})")));

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use littleraft_core::Message;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use crate::hello::EndpointId;
 use crate::inbound::Inbound;
 use crate::peers::Peer;
 use crate::wake::Waker;
-use crate::{Options, Reason, Rejection, Side, Tls, lock};
+use crate::{Options, Reason, Rejection, Side, Tls};
 
 /// Receives an endpoint's messages and events. The endpoint invokes the handler without holding any
 /// of its locks, on its own threads or, if [`Tcp::send`](crate::Tcp::send) drops a message, on the
@@ -64,7 +65,7 @@ impl Shared {
     }
 
     pub(crate) fn peers(&self) -> RwLockReadGuard<'_, BTreeMap<String, Peer>> {
-        self.peers.read().unwrap_or_else(PoisonError::into_inner)
+        self.peers.read()
     }
 
     /// Starts a thread that is joined when the endpoint stops.
@@ -77,7 +78,7 @@ impl Shared {
         let thread = thread::Builder::new()
             .name(name.into())
             .spawn(move || run(&shared))?;
-        let mut threads = lock(&self.threads);
+        let mut threads = self.threads.lock();
         threads.retain(|thread| !thread.is_finished());
         threads.push(thread);
         Ok(())
@@ -99,7 +100,7 @@ impl Shared {
     fn should_report(&self, rejection: &Rejection) -> bool {
         const REPORT_INTERVAL: Duration = Duration::from_secs(10);
         const REPORTED_MAX: usize = 32;
-        let mut reported = lock(&self.reported);
+        let mut reported = self.reported.lock();
         reported.retain(|(when, _)| when.elapsed() < REPORT_INTERVAL);
         let is_duplicate = |(_, old): &(Instant, Rejection)| {
             // A dialer uses a new source port each time.

@@ -6,16 +6,15 @@
 
 use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags};
 use rustix::fd::{AsFd, BorrowedFd};
 use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 
-use crate::lock;
 use crate::platform::{SEND_FLAGS, SHUTDOWN_CHECK_INTERVAL};
 use crate::wake::poll;
 
@@ -68,7 +67,7 @@ impl Stream {
     }
 
     pub(crate) fn set_deadline(&self, deadline: Instant) {
-        *lock(&self.deadline) = deadline;
+        *self.deadline.lock() = deadline;
     }
 
     /// Prevents the operating system from retransmitting stale data after the socket is closed.
@@ -106,7 +105,8 @@ impl Stream {
     /// Waits until the socket is ready.
     fn wait(&self, flags: PollFlags) -> io::Result<()> {
         while !self.is_shut_down.load(Ordering::Acquire) {
-            let remaining = lock(&self.deadline).saturating_duration_since(Instant::now());
+            let deadline = *self.deadline.lock();
+            let remaining = deadline.saturating_duration_since(Instant::now());
             if remaining.is_zero() {
                 return Err(ErrorKind::TimedOut.into());
             }

@@ -111,7 +111,7 @@ fn oversized_message_is_dropped_and_reported() {
 #[test]
 fn full_queue_drops_appends_and_reports_peer() {
     // A peer that completes the handshake and then stops reading, because its handler blocks.
-    struct Blocking(std::sync::Mutex<()>);
+    struct Blocking(parking_lot::Mutex<()>);
     impl Handler for Blocking {
         fn deliver(&self, _: littleraft_core::Message) {
             drop(self.0.lock());
@@ -124,8 +124,8 @@ fn full_queue_drops_appends_and_reports_peer() {
         ..Options::default()
     });
     let two = listen();
-    let handler = Arc::new(Blocking(std::sync::Mutex::new(())));
-    let guard = handler.0.lock().unwrap();
+    let handler = Arc::new(Blocking(parking_lot::Mutex::new(())));
+    let guard = handler.0.lock();
     let two = two.start(handler.clone()).unwrap();
     let one = start(one);
     let second = two.local_addr().to_string();

@@ -5,13 +5,13 @@ mod common;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Mutex;
 
 use littleraft_core::Message;
 use littleraft_core::join::JoinRequest;
 use littleraft_core::message::Body;
 use littleraft_net::Options;
 use littleraft_test_support::until;
+use parking_lot::Mutex;
 
 use common::*;
 
@@ -19,7 +19,7 @@ use common::*;
 static DNS: Mutex<BTreeMap<&str, (Vec<SocketAddr>, u32)>> = Mutex::new(BTreeMap::new());
 
 fn resolve(name: &str) -> io::Result<Vec<SocketAddr>> {
-    let mut dns = DNS.lock().unwrap();
+    let mut dns = DNS.lock();
     let (records, lookups) = dns.get_mut(name).unwrap();
     *lookups += 1;
     if records.is_empty() {
@@ -30,14 +30,12 @@ fn resolve(name: &str) -> io::Result<Vec<SocketAddr>> {
 
 fn publish(name: &'static str, addresses: &[&str]) {
     let records = addresses.iter().map(|address| address.parse().unwrap());
-    DNS.lock().unwrap().insert(name, (records.collect(), 0));
+    DNS.lock().insert(name, (records.collect(), 0));
 }
 
 /// Waits until one of the two links to `name` has acted on a lookup, and started another one.
 fn await_lookups(name: &str) {
-    until("the name is resolved again", || {
-        DNS.lock().unwrap()[name].1 > 2
-    });
+    until("the name is resolved again", || DNS.lock()[name].1 > 2);
 }
 
 fn endpoint() -> Endpoint {

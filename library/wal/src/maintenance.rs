@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+
+use parking_lot::{Mutex, MutexGuard, RwLock};
 
 use crate::disk::{Disk, DiskLock};
 use crate::error::Error;
@@ -126,13 +128,11 @@ impl Shared {
     }
 
     pub(crate) fn maintenance(&self) -> MutexGuard<'_, MaintenanceState> {
-        self.maintenance
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.maintenance.lock()
     }
 
     pub(crate) fn check_open(&self) -> Result<(), Error> {
-        let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        let closed = self.closed.lock();
         match &*closed {
             Some(reason) => Err(Error::Closed {
                 reason: reason.clone(),
@@ -149,7 +149,7 @@ impl Shared {
     }
 
     pub(crate) fn close(&self, reason: String) {
-        let mut closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut closed = self.closed.lock();
         closed.get_or_insert(reason);
     }
 
@@ -165,7 +165,7 @@ impl Shared {
         if !self.options.leaves_room {
             return Some(free);
         }
-        let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
+        let index = self.index.read();
         // A single segment does not count, because it can only be dropped once it has a successor.
         let used = match index.segments.len() {
             1 => 0,
@@ -188,7 +188,7 @@ impl Shared {
         let mut maintenance = self.maintenance();
         self.check_open()?;
         let listed = maintenance.manifest.listed();
-        let synced = (self.index.read().unwrap_or_else(PoisonError::into_inner)).synced;
+        let synced = self.index.read().synced;
         if synced == listed.synced {
             return Ok(());
         }
@@ -203,7 +203,7 @@ impl Shared {
     fn drop_head(&self, maintenance: &mut MaintenanceState) -> Result<(), Error> {
         let listed = maintenance.manifest.listed();
         let first = {
-            let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
+            let index = self.index.read();
             let needed = index.log.oldest_segment();
             needed.unwrap_or(u64::MAX).min(index.active_number)
         };
@@ -216,7 +216,7 @@ impl Shared {
             .change(SegmentList { first, ..listed })
             .map_err(|error| self.fail(error))?;
         let dropped = {
-            let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
+            let mut index = self.index.write();
             let retained = index.segments.split_off(&first);
             std::mem::replace(&mut index.segments, retained)
         };
@@ -374,7 +374,7 @@ impl Shared {
     /// log has many segments, new segments are made larger than the configured size. This limits
     /// the number of open files, because each segment holds a file descriptor.
     fn planned_bytes(&self) -> u64 {
-        let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
+        let index = self.index.read();
         let configured = self.options.segment_bytes();
         let doublings = (index.segments.len() / SEGMENTS_BEFORE_DOUBLING).min(DOUBLINGS_MAX);
         let max_bytes = (configured << doublings)

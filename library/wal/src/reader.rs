@@ -1,6 +1,6 @@
 //! Reads durable entries concurrently with appends.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use littleraft_core::Entry;
@@ -56,7 +56,6 @@ impl Reader {
     /// Returns the size of the log in bytes, from its first entry to the end of its last batch.
     pub fn bytes(&self) -> u64 {
         let index = self.shared.index.read();
-        let index = index.unwrap_or_else(PoisonError::into_inner);
         let Some(first) = index.log.runs.front().map(|run| run.span) else {
             return 0;
         };
@@ -75,7 +74,6 @@ impl Reader {
         max_bytes: usize,
     ) -> Result<Vec<(Arc<Segment>, Run)>, Error> {
         let index = self.shared.index.read();
-        let index = index.unwrap_or_else(PoisonError::into_inner);
         let log = &index.log;
         if first <= log.base.position.index {
             return Err(Error::Compacted {
@@ -107,7 +105,6 @@ impl Reader {
     pub(crate) fn tail(&self, max_bytes: usize) -> Result<Vec<Entry>, Error> {
         let (first, last) = {
             let index = self.shared.index.read();
-            let index = index.unwrap_or_else(PoisonError::into_inner);
             (tail_start(&index.log, max_bytes), index.log.last)
         };
         if first > last {

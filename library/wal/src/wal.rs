@@ -1,11 +1,12 @@
 //! Appends to the log. Each append takes one write and one fsync, regardless of its content.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::BytesMut;
 use littleraft_core::{Identity, Restored, Write};
+use parking_lot::{Mutex, RwLock};
 
 use crate::body::{encode_batch, has_valid_checksum};
 use crate::crash_recovery::{ScanResult, check_length};
@@ -150,8 +151,7 @@ impl Wal {
     }
 
     fn with_log<T>(&self, read: impl FnOnce(&LogState) -> T) -> T {
-        let index = self.shared.index.read();
-        read(&index.unwrap_or_else(PoisonError::into_inner).log)
+        read(&self.shared.index.read().log)
     }
 
     pub(crate) fn restored(&self) -> Result<Restored, Error> {
@@ -412,8 +412,7 @@ impl Wal {
     /// preallocates a new spare.
     fn activate(&mut self, next: Arc<Segment>) {
         self.shared.maintenance().spare = None;
-        let index = self.shared.index.write();
-        let mut index = index.unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.shared.index.write();
         index.active_number = next.number;
         index.active_bytes = next.bytes;
         index.segments.insert(next.number, next.clone());
@@ -423,8 +422,7 @@ impl Wal {
 
     /// Applies the synced writes to the index, which makes their entries readable.
     fn commit(&self, writes: &[&Write], runs: Vec<Vec<Run>>) {
-        let index = self.shared.index.write();
-        let mut index = index.unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.shared.index.write();
         index.synced = LogOffset {
             segment: self.active.number,
             offset: self.end,

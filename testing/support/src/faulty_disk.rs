@@ -4,9 +4,10 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use littleraft_wal::{Disk, DiskFile, DiskLock, MemoryDisk, RealDisk};
+use parking_lot::Mutex;
 
 type AppendHook = Box<dyn Fn(&[u8]) -> io::Result<()> + Send + Sync>;
 

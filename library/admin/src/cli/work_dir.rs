@@ -2,9 +2,9 @@
 //! so that no copy of the data is left behind.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fs, io, mem, process, thread};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Builder;
 
 use super::platform;
@@ -91,7 +91,7 @@ impl Drop for WorkDir {
 }
 
 fn registry() -> MutexGuard<'static, Registry> {
-    REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
+    REGISTRY.lock()
 }
 
 fn remove(path: &Path) {

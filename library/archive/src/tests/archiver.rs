@@ -35,13 +35,7 @@ fn rejected_uploads_are_retried_with_backoff() {
     let member = Member::alone(&archive);
     store.fail(Fault::Full);
     member.write("rejected");
-    let rejected = || {
-        store
-            .rejected
-            .lock()
-            .expect("lock should not be poisoned")
-            .clone()
-    };
+    let rejected = || store.rejected.lock().clone();
     until("six attempts", || rejected().len() >= 6);
     let times = rejected();
     assert!(times[5] - times[4] >= QUICK.max_lag * 5);
@@ -103,13 +97,7 @@ fn stop_retries_until_the_store_recovers() {
         // Wait until the store has rejected more writes than the flush and the first drain attempt
         // can account for, which shows that draining is retried.
         until("several attempts", || {
-            stopping.is_finished()
-                || store
-                    .rejected
-                    .lock()
-                    .expect("lock should not be poisoned")
-                    .len()
-                    > 5
+            stopping.is_finished() || store.rejected.lock().len() > 5
         });
         store.fail(Fault::None);
     });

@@ -1,7 +1,7 @@
 //! An in-memory object store with fault injection.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
@@ -10,6 +10,7 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::*;
+use parking_lot::Mutex;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub enum Fault {
@@ -50,7 +51,7 @@ pub struct FaultyStore {
 
 impl FaultyStore {
     pub fn fail(&self, fault: Fault) {
-        *self.fault.lock().expect("lock should not be poisoned") = fault;
+        *self.fault.lock() = fault;
     }
 
     /// Returns another route to the same objects, which has its own faults.
@@ -64,14 +65,14 @@ impl FaultyStore {
     /// Runs `work` as if its process were killed after this many operations: no later operation
     /// reaches the store. Each object of a bulk deletion counts as one operation.
     pub fn crash_after<T>(&self, operations: u64, work: impl FnOnce() -> T) -> T {
-        *self.budget.lock().unwrap() = Some(operations);
+        *self.budget.lock() = Some(operations);
         let outcome = work();
-        *self.budget.lock().unwrap() = None;
+        *self.budget.lock() = None;
         outcome
     }
 
     fn fault(&self) -> Fault {
-        *self.fault.lock().expect("lock should not be poisoned")
+        *self.fault.lock()
     }
 
     fn check(&self) -> Result<()> {
@@ -93,7 +94,7 @@ impl FaultyStore {
 }
 
 fn spend(budget: &Mutex<Option<u64>>) -> Result<()> {
-    if let Some(remaining) = &mut *budget.lock().unwrap() {
+    if let Some(remaining) = &mut *budget.lock() {
         *remaining = remaining
             .checked_sub(1)
             .ok_or_else(|| generic(io::ErrorKind::Interrupted))?;
@@ -140,10 +141,7 @@ impl ObjectStore for FaultyStore {
             return Err(generic(io::ErrorKind::FileTooLarge));
         }
         if self.fault() == Fault::Full {
-            self.rejected
-                .lock()
-                .expect("lock should not be poisoned")
-                .push(Instant::now());
+            self.rejected.lock().push(Instant::now());
             return Err(generic(io::ErrorKind::StorageFull));
         }
         let options = match self.fault() {

@@ -1,16 +1,15 @@
 //! Timestamps and durations, in milliseconds.
 
-use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
-use super::lock;
+use parking_lot::Mutex;
 
 /// Returns the current time as the timestamp of a frame or an event, in milliseconds since the Unix
 /// epoch. The result is strictly increasing, even if the system clock goes backward.
 pub fn now() -> f64 {
     static LAST: Mutex<f64> = Mutex::new(0.0);
     let time = timestamp(SystemTime::now());
-    let mut last = lock(&LAST);
+    let mut last = LAST.lock();
     *last = time.max(*last + 0.001);
     *last
 }

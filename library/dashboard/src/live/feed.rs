@@ -1,12 +1,11 @@
 //! A broadcast channel with a history.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures_util::stream::{self, Stream};
+use parking_lot::Mutex;
 use tokio::sync::broadcast::{self, error::RecvError};
-
-use super::lock;
 
 /// The number of items by which a subscriber can lag before it misses some.
 const UNREAD_MAX: usize = 256;
@@ -32,7 +31,7 @@ impl<T: Send + Sync + 'static> Feed<T> {
     }
 
     pub fn has_subscribers(&self) -> bool {
-        let sender = &lock(&self.0).sender;
+        let sender = &self.0.lock().sender;
         sender
             .as_ref()
             .is_some_and(|sender| sender.receiver_count() > 0)
@@ -41,7 +40,7 @@ impl<T: Send + Sync + 'static> Feed<T> {
     pub fn publish(&self, item: T, is_retained: bool) {
         let item = Arc::new(item);
         // Send while holding the lock, so that a new subscriber receives each item exactly once.
-        let mut inner = lock(&self.0);
+        let mut inner = self.0.lock();
         if is_retained {
             if inner.history.len() == inner.history_max {
                 inner.history.pop_front();
@@ -56,12 +55,12 @@ impl<T: Send + Sync + 'static> Feed<T> {
 
     /// Ends the streams of all current and future subscribers.
     pub fn close(&self) {
-        lock(&self.0).sender = None;
+        self.0.lock().sender = None;
     }
 
     /// Returns the retained items and a stream of future items.
     pub fn subscribe(&self) -> (Vec<Arc<T>>, impl Stream<Item = Arc<T>> + Send + use<T>) {
-        let inner = lock(&self.0);
+        let inner = self.0.lock();
         let receiver = inner.sender.as_ref().map(broadcast::Sender::subscribe);
         let future = stream::unfold(receiver, |mut receiver| async {
             loop {

@@ -5,8 +5,8 @@
 
 use std::convert::Infallible;
 use std::mem::take;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
-use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
@@ -16,11 +16,11 @@ use littleraft::Builder;
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
+use parking_lot::Mutex;
 
 use super::clock::{now, timestamp};
 use super::events::page_event;
 use super::feed::Feed;
-use super::lock;
 use super::report::{Report, now_micros};
 use super::throughput::Throughput;
 use crate::frame::PageEvent;
@@ -94,7 +94,7 @@ impl Recorder {
 
     /// Shows that the replica's archive has been lagging since the given time, or is up to date.
     pub fn set_archive_lag(&self, behind_since: Option<SystemTime>) {
-        *lock(&self.0.archive_behind_since) = behind_since;
+        *self.0.archive_behind_since.lock() = behind_since;
     }
 
     /// Returns the body of the `reports` endpoint, which [`Peers::open`](crate::Peers::open) reads
@@ -118,12 +118,12 @@ impl Shared {
     /// Queues an event, and returns whether it appears in the timeline.
     fn queue(&self, event: &Event) -> bool {
         if let Event::Synced(latency) = event {
-            push_bounded(&mut lock(&self.queued).syncs, *latency, SYNCS_MAX);
+            push_bounded(&mut self.queued.lock().syncs, *latency, SYNCS_MAX);
         }
         let Some(shown) = page_event(now, event) else {
             return false;
         };
-        let mut queued = lock(&self.queued);
+        let mut queued = self.queued.lock();
         push_bounded(&mut queued.events, shown, EVENTS_MAX);
         queued.has_stopped |= matches!(event, Event::Stopped(_));
         true
@@ -138,7 +138,7 @@ impl Shared {
                 events,
                 syncs,
                 has_stopped,
-            } = take(&mut *lock(&self.queued));
+            } = take(&mut *self.queued.lock());
             let Some(status) = status() else { continue };
             let figures = throughput.update(status.committed, syncs);
             let has_events = !events.is_empty();
@@ -146,7 +146,7 @@ impl Shared {
                 let mut report = Report::new(run, &status, with_replica(events, status.id));
                 report.replica.figures = figures;
                 report.replica.archive_behind_since =
-                    lock(&self.archive_behind_since).map(timestamp);
+                    self.archive_behind_since.lock().map(timestamp);
                 self.reports.publish(report, has_events);
             }
             if has_stopped {

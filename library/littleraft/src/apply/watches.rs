@@ -4,7 +4,9 @@
 //! both even if the applier is idle or paused.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 use crate::callback::contain_panic;
 use crate::error::ReadError;
@@ -48,7 +50,7 @@ impl<M> Watch<M> {
     /// panic.
     fn access<T>(&self, f: impl FnOnce(&mut Check<M>) -> T) -> Option<T> {
         let check = self.0.upgrade()?;
-        let access = move || f(&mut check.lock().unwrap_or_else(PoisonError::into_inner));
+        let access = move || f(&mut check.lock());
         contain_panic("drop", access).ok()
     }
 }

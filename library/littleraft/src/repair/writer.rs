@@ -1,10 +1,11 @@
 //! Keeps the member file of a running member up to date, and completes its repair.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use littleraft_core::{Identity, Membership};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Repairer;
 use super::member_file::{MemberFile, RepairRecord};
@@ -56,7 +57,7 @@ impl SharedMemberFile {
     }
 
     fn lock(&self) -> MutexGuard<'_, MemberFileWriter> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

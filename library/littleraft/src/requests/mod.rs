@@ -17,13 +17,14 @@ pub(crate) mod proposals;
 pub(crate) mod reads;
 pub(crate) mod transfer;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::Context;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use littleraft_core::{EntryKind, Member, Raft};
+use parking_lot::Mutex;
 
 use self::deadlines::Deadlines;
 use self::proposals::Submission;
@@ -228,10 +229,7 @@ impl<M: RawStateMachine> RequestSender<M> {
 
     /// Returns the current channels. Sending may drop a caller's closure, so no lock may be held.
     fn channels(&self) -> Arc<Senders<M>> {
-        self.channels
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.channels.lock().clone()
     }
 }
 
@@ -421,11 +419,7 @@ impl<M: RawStateMachine> Requests<M> {
         if self.channels.is_none() {
             let (senders, receivers) = channels();
             self.channels = Some(receivers);
-            *self
-                .sender
-                .channels
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner) = senders;
+            *self.sender.channels.lock() = senders;
         }
     }
 }

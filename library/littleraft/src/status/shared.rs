@@ -3,11 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use littleraft_core::join::JoinRejection;
 use littleraft_core::{Member, Raft, ReplicaId, State, Timing};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::connections::Connections;
 use super::event::{Event, Observer, Repair};
@@ -359,7 +360,7 @@ impl SharedStatus {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+use std::sync::Arc;
 
 use littleraft_core::{Message, ReplicaId};
+use parking_lot::{RwLock, RwLockWriteGuard};
 
 use super::Cluster;
 use super::inbox::Inbox;
@@ -70,7 +71,7 @@ impl MemoryCluster {
     }
 
     fn links(&self) -> RwLockWriteGuard<'_, Links> {
-        self.links.write().unwrap_or_else(PoisonError::into_inner)
+        self.links.write()
     }
 }
 
@@ -92,11 +93,7 @@ impl Cluster for MemoryLink {
     }
 
     fn send(&self, address: &str, message: Box<Message>) {
-        let links = self
-            .hub
-            .links
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let links = self.hub.links.read();
         let mut inboxes = links.inboxes.values();
         if let Some((to, inbox)) = inboxes.find(|(_, inbox)| inbox.address() == address)
             && !links.cut.contains(&(self.id, *to))

@@ -1,13 +1,14 @@
 //! A durable state machine for tests.
 
 use std::io::{self, Read};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use littleraft::Context;
 use littleraft::membership::ReplicaId;
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine, Stager,
 };
+use parking_lot::Mutex;
 
 /// The durable state, which consists of a count, the last applied position and the library's state.
 #[derive(Clone, Default)]
@@ -15,7 +16,7 @@ pub struct Disk(Arc<Mutex<(u64, LogId, LibraryState)>>);
 
 impl Disk {
     pub fn at(&self) -> (u64, LogId, LibraryState) {
-        self.0.lock().expect("lock should not be poisoned").clone()
+        self.0.lock().clone()
     }
 }
 
@@ -83,14 +84,13 @@ impl RawStateMachine for Counter {
 impl DurableStateMachine for Counter {
     fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
         let target = self.buffer.as_ref().unwrap_or(&self.disk);
-        *target.0.lock().expect("lock should not be poisoned") =
-            (self.count, upto, library.clone());
+        *target.0.lock() = (self.count, upto, library.clone());
         Ok(())
     }
 
     fn sync(&mut self) -> io::Result<()> {
         if let Some(buffer) = &self.buffer {
-            *self.disk.0.lock().expect("lock should not be poisoned") = buffer.at();
+            *self.disk.0.lock() = buffer.at();
         }
         Ok(())
     }
@@ -109,10 +109,7 @@ impl DurableStateMachine for Counter {
     }
 
     fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Vec<u8>> {
-        self.recipients
-            .lock()
-            .expect("lock should not be poisoned")
-            .push(recipient);
+        self.recipients.lock().push(recipient);
         self.snapshot()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -13,6 +13,7 @@ use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, State, Status};
 use littleraft::{Builder, Replica};
 use littleraft_test_support::Watchdog;
+use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use super::store::{Mode, Store};
@@ -109,7 +110,7 @@ impl Hosts {
         let reports = self.reports.clone();
         let record = move |event: &Event| {
             if matches!(event, Event::Repair(_) | Event::Warning(_)) {
-                reports.lock().unwrap().push((host, event.to_string()));
+                reports.lock().push((host, event.to_string()));
             }
         };
         test_builder_on(host, id)
@@ -259,7 +260,7 @@ impl Hosts {
 
     /// Returns whether a replica on `host` has reported a warning or a repair with this text.
     pub fn has_reported(&self, host: u64, text: &str) -> bool {
-        let reports = self.reports.lock().unwrap();
+        let reports = self.reports.lock();
         reports
             .iter()
             .any(|(by, report)| *by == host && report.contains(text))

@@ -2,9 +2,11 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread;
+
+use parking_lot::Mutex;
 
 /// A proxy that listens on one address and forwards connections to another.
 pub struct Proxy {
@@ -77,10 +79,7 @@ impl Shared {
         };
         let directions = [(&client, &server), (&server, &client)]
             .map(|(from, to)| (from.try_clone(), to.try_clone()));
-        let mut connections = self
-            .connections
-            .lock()
-            .expect("lock should not be poisoned");
+        let mut connections = self.connections.lock();
         connections.extend([client, server]);
         // Check the flag while holding the lock. If `cut` runs concurrently, it has either set the
         // flag already, or it will acquire the lock later and close the connections that were just
@@ -114,12 +113,7 @@ impl Shared {
     }
 
     fn close_all(&self) {
-        for connection in self
-            .connections
-            .lock()
-            .expect("lock should not be poisoned")
-            .drain(..)
-        {
+        for connection in self.connections.lock().drain(..) {
             // This fails if the connection is already closed.
             let _ = connection.shutdown(Shutdown::Both);
         }

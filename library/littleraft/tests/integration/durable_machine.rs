@@ -62,13 +62,7 @@ fn durable_state_machine_applies_once_and_serves_snapshots() {
         applied < total,
         "the replica should have caught up from a snapshot"
     );
-    let recipients = |counter: &Counter| {
-        counter
-            .recipients
-            .lock()
-            .expect("lock should not be poisoned")
-            .clone()
-    };
+    let recipients = |counter: &Counter| counter.recipients.lock().clone();
     let recipients = [&first, &second]
         .map(|replica| outcome(replica.read(recipients)).expect("read should succeed"));
     assert!(recipients.concat().contains(&third.id()));

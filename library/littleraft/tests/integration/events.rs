@@ -1,6 +1,6 @@
 //! Tests for the events that an observer receives, including the cause that each event reports.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use littleraft::config::Timing;
@@ -9,6 +9,7 @@ use littleraft::error::StopReason;
 use littleraft::membership::MemberChange;
 use littleraft::status::{Campaign, Event, RaftEvent};
 use littleraft_test_support::FaultyDisk;
+use parking_lot::Mutex;
 
 use crate::common::hosts::Hosts;
 use crate::common::{
@@ -23,12 +24,7 @@ struct EventLog(Arc<Mutex<Vec<(u64, Event)>>>);
 impl EventLog {
     fn listener(&self, id: u64) -> impl Fn(&Event) + Send + Sync + 'static {
         let events = self.0.clone();
-        move |event| {
-            events
-                .lock()
-                .expect("lock should not be poisoned")
-                .push((id, event.clone()))
-        }
+        move |event| events.lock().push((id, event.clone()))
     }
 
     /// Waits until the replica has reported a matching event.
@@ -42,7 +38,7 @@ impl EventLog {
     }
 
     fn has(&self, matches: impl Fn(u64, &Event) -> bool) -> bool {
-        let events = self.0.lock().expect("lock should not be poisoned");
+        let events = self.0.lock();
         events.iter().any(|(by, event)| matches(*by, event))
     }
 }

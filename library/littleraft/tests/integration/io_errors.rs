@@ -2,7 +2,7 @@
 //! an entry to be lost.
 
 use std::io::{self, ErrorKind, Read};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use littleraft::disk::MemoryDisk;
 use littleraft::error::{ProposeError, StopReason, Unavailable};
@@ -11,6 +11,7 @@ use littleraft::raw::{
 };
 use littleraft::status::ApplyError;
 use littleraft::{Builder, Context, Replica};
+use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use crate::common::durable::{Counter, Disk};
@@ -34,15 +35,15 @@ struct Fault(Arc<Mutex<Option<(Operation, ErrorKind)>>>);
 
 impl Fault {
     fn set(&self, operation: Operation, kind: ErrorKind) {
-        *self.0.lock().unwrap() = Some((operation, kind));
+        *self.0.lock() = Some((operation, kind));
     }
 
     fn clear(&self) {
-        *self.0.lock().unwrap() = None;
+        *self.0.lock() = None;
     }
 
     fn check(&self, operation: Operation) -> io::Result<()> {
-        match *self.0.lock().unwrap() {
+        match *self.0.lock() {
             Some((failing, kind)) if failing == operation => Err(kind.into()),
             _ => Ok(()),
         }

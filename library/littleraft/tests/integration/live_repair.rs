@@ -2,8 +2,8 @@
 
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, mem};
 
@@ -17,6 +17,7 @@ use littleraft::raw::{
 use littleraft::status::State;
 use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message};
 use littleraft::{Builder, Context, Replica};
+use parking_lot::Mutex;
 
 use crate::common::hosts::{FIRST, Hosts, SHORT_TIMEOUT, await_status, await_voters, make_leader};
 use crate::common::{
@@ -58,12 +59,7 @@ struct Tally {
 
 impl Tally {
     fn open(dir: &Path, probe: &Arc<Probe>) -> io::Result<Self> {
-        if let Some(error) = probe
-            .open_error
-            .lock()
-            .expect("lock should not be poisoned")
-            .take()
-        {
+        if let Some(error) = probe.open_error.lock().take() {
             return Err(error);
         }
         let opened = probe.opened.fetch_add(1, Ordering::SeqCst);
@@ -113,13 +109,7 @@ impl RawStateMachine for Tally {
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
 
     fn apply(&mut self, _: Bytes, _: &Context) -> io::Result<u64> {
-        let fault = mem::take(
-            &mut *self
-                .probe
-                .fault
-                .lock()
-                .expect("lock should not be poisoned"),
-        );
+        let fault = mem::take(&mut *self.probe.fault.lock());
         match fault {
             Fault::None => {}
             Fault::CorruptApply => return Err(corrupt()),
@@ -237,11 +227,7 @@ impl Three {
     }
 
     fn inject(&self, fault: Fault) {
-        *self
-            .probe
-            .fault
-            .lock()
-            .expect("lock should not be poisoned") = fault;
+        *self.probe.fault.lock() = fault;
         self.propose("trigger");
     }
 
@@ -404,10 +390,7 @@ fn status_waiter_survives_a_repair_and_sees_rising_revisions() {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let record = seen.clone();
     let stopped = three.third().status_when(move |status| {
-        record
-            .lock()
-            .expect("lock should not be poisoned")
-            .push(status.revision);
+        record.lock().push(status.revision);
         status.stopped.is_some()
     });
     three.inject(Fault::CorruptApply);
@@ -416,11 +399,7 @@ fn status_waiter_survives_a_repair_and_sees_rising_revisions() {
     assert_eq!(outcome(three.third().stop()), Ok(()));
     let last = outcome(stopped).expect("condition should hold");
     assert_eq!(last.stopped, Some(StopReason::Requested));
-    assert!(
-        seen.lock()
-            .expect("lock should not be poisoned")
-            .is_sorted()
-    );
+    assert!(seen.lock().is_sorted());
 }
 
 #[test]
@@ -504,13 +483,7 @@ fn dropping_the_last_handle_interrupts_a_repair() {
 fn state_that_fails_to_open_is_repaired_only_if_it_is_corrupt() {
     let mut three = Three::new();
     stop(three.replicas.pop());
-    let fail_open = |error| {
-        *three
-            .probe
-            .open_error
-            .lock()
-            .expect("lock should not be poisoned") = Some(error)
-    };
+    let fail_open = |error| *three.probe.open_error.lock() = Some(error);
     fail_open(io::Error::other("permission denied"));
     let started = three.start(3).map(drop);
     assert!(matches!(
@@ -529,11 +502,7 @@ fn state_that_fails_to_open_is_repaired_only_if_it_is_corrupt() {
 #[test]
 fn failed_restart_stops_the_replica() {
     let three = Three::new();
-    *three
-        .probe
-        .open_error
-        .lock()
-        .expect("lock should not be poisoned") = Some(io::Error::other("no disk"));
+    *three.probe.open_error.lock() = Some(io::Error::other("no disk"));
     three.inject(Fault::CorruptApply);
     let reason = until_some("the stop", || three.third().status().stopped);
     let expected = StopReason::StartFailed {

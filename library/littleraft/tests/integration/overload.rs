@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use std::{io, thread};
 
@@ -20,6 +20,7 @@ use littleraft::request::ProposeOptions;
 use littleraft::status::Event;
 use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
+use parking_lot::Mutex;
 
 use crate::common::{
     Journals, TIMEOUT, outcome, stop, test_builder, test_config, timing, until, until_some,
@@ -177,10 +178,7 @@ fn hung_leader_transfers_leadership_and_reports_why() {
         let observer = move |event: &Event| {
             if let Event::SlowLeader { successor, .. } = event {
                 let report = (id, *successor, event.to_string());
-                reports
-                    .lock()
-                    .expect("lock should not be poisoned")
-                    .push(report);
+                reports.lock().push(report);
             }
         };
         let builder = builder(&hub, id, 3).observer(observer);
@@ -193,7 +191,7 @@ fn hung_leader_transfers_leadership_and_reports_why() {
     // A loaded host may cause elections, so keep transferring leadership back to replica 1 until
     // that replica reports the stall.
     let (id, successor, text) = until_some("the stall is reported", || {
-        let report = reports.lock().expect("lock should not be poisoned").pop();
+        let report = reports.lock().pop();
         for replica in replicas[1..].iter().filter(|_| report.is_none()) {
             drop(replica.transfer_leadership(Some(replicas[0].id())));
         }

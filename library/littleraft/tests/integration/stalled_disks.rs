@@ -1,12 +1,13 @@
 //! The order of writes, acknowledgments and queries while disks are stalled.
 
 use std::cell::RefCell;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use littleraft::transport::MemoryCluster;
 use littleraft_test_support::FaultyDisk;
+use parking_lot::Mutex;
 
 use crate::common::hosts::{await_status, commands};
 use crate::common::{

@@ -1,9 +1,9 @@
 //! Panics, blocking calls, reentrancy and overload on a replica's threads.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Sender, channel};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
@@ -15,6 +15,7 @@ use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message};
 use littleraft::{Pending, Replica};
 use littleraft_core::message::Body;
 use littleraft_test_support::{FaultyDisk, Watchdog};
+use parking_lot::Mutex;
 
 use crate::common::hosts::await_status;
 use crate::common::{
@@ -257,11 +258,7 @@ impl Cluster for Reentrant {
         let inbox = self.inbox.as_ref().expect("transport should be started");
         inbox.unreachable(to, "injected");
         inbox.deliver(message);
-        let replica = self
-            .replica
-            .lock()
-            .expect("lock should not be poisoned")
-            .clone();
+        let replica = self.replica.lock().clone();
         if let Some(replica) = replica {
             drop(replica.propose("from inside".into()));
             drop(replica.read(|_| ()));
@@ -285,14 +282,14 @@ fn no_lock_is_held_while_sending() {
         called,
     };
     let replica = restart_without_peers(cluster);
-    *shared.lock().expect("lock should not be poisoned") = Some(replica.clone());
+    *shared.lock() = Some(replica.clone());
     // The replica campaigns forever, because no other replica responds.
     for _ in 0..10 {
         calls
             .recv_timeout(TIMEOUT)
             .expect("reentrant send should return");
     }
-    *shared.lock().expect("lock should not be poisoned") = None;
+    *shared.lock() = None;
     assert_eq!(outcome(replica.stop()), Ok(()));
 }
 
@@ -306,7 +303,7 @@ struct Panicking {
 
 impl Cluster for Panicking {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        *self.inbox.lock().expect("lock should not be poisoned") = Some(inbox);
+        *self.inbox.lock() = Some(inbox);
         Ok(())
     }
 
@@ -340,11 +337,7 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
         .expect("replica should contact its peers");
     (request.from, request.to) = (request.to, request.from);
     armed.store(true, Ordering::SeqCst);
-    let inbox = inbox
-        .lock()
-        .expect("lock should not be poisoned")
-        .take()
-        .expect("transport should be started");
+    let inbox = inbox.lock().take().expect("transport should be started");
     inbox.deliver(request);
     let reason = until_some("the replica stops", || replica.status().stopped);
     assert_eq!(reason, StopReason::Panic("injected panic".into()));
@@ -369,7 +362,7 @@ impl Cluster for Recording {
 
     fn send(&self, to: &str, message: Box<Message>) {
         if let Body::AppendEntries(append) = &message.body {
-            let mut numbers = self.numbers.lock().expect("lock should not be poisoned");
+            let mut numbers = self.numbers.lock();
             numbers
                 .entry(message.to.replica)
                 .or_default()
@@ -399,10 +392,7 @@ fn messages_are_sent_in_order() {
     cluster.disable_elections();
     let leader = cluster.leader();
     // Discard the messages of any earlier term.
-    all[leader as usize - 1]
-        .lock()
-        .expect("lock should not be poisoned")
-        .clear();
+    all[leader as usize - 1].lock().clear();
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
@@ -416,10 +406,7 @@ fn messages_are_sent_in_order() {
             });
         }
     });
-    let numbers = all[leader as usize - 1]
-        .lock()
-        .expect("lock should not be poisoned")
-        .clone();
+    let numbers = all[leader as usize - 1].lock().clone();
     assert_eq!(numbers.len(), 2);
     for (peer, numbers) in numbers {
         assert!(numbers.len() > 200, "{peer}: only {}", numbers.len());

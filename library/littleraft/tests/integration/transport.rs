@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use littleraft::Replica;
 use littleraft::error::{StopReason, TransferError};
 use littleraft::membership::MemberId;
 use littleraft::transport::{Cluster, Inbox, Message};
 use littleraft_core::message::Body;
+use parking_lot::Mutex;
 
 use crate::common::filter::Filter;
 use crate::common::hosts::{FIRST, Hosts, await_healthy, await_stop, await_voters, propose};
@@ -21,7 +22,7 @@ struct SharedPort(Arc<Mutex<BTreeMap<String, Inbox>>>);
 impl SharedPort {
     fn serve(&self, replica: &Replica<Journal>) {
         let inbox = replica.inbox();
-        self.0.lock().unwrap().insert(inbox.address().into(), inbox);
+        self.0.lock().insert(inbox.address().into(), inbox);
     }
 }
 
@@ -31,7 +32,7 @@ impl Cluster for SharedPort {
     }
 
     fn send(&self, address: &str, message: Box<Message>) {
-        let inbox = self.0.lock().unwrap().get(address).cloned();
+        let inbox = self.0.lock().get(address).cloned();
         if let Some(inbox) = inbox {
             inbox.deliver(message);
         }

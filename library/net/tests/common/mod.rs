@@ -2,7 +2,7 @@
 #![allow(dead_code, missing_docs)] // each test file uses only a subset
 
 use std::io;
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use littleraft_core::{
 };
 use littleraft_net::{Handler, Listener, Options, Rejection, Tcp};
 use littleraft_test_support::Watchdog;
+use parking_lot::{Condvar, Mutex};
 
 pub const CLUSTER: u64 = 7;
 /// The timeout for every expected event. It only detects hangs.
@@ -38,14 +39,14 @@ impl Recorder {
     /// Waits until `find` returns a value.
     pub fn wait<T>(&self, what: &str, mut find: impl FnMut(&Record) -> Option<T>) -> T {
         let end = Instant::now() + TIMEOUT;
-        let mut record = self.record.lock().unwrap();
+        let mut record = self.record.lock();
         loop {
             if let Some(found) = find(&record) {
                 return found;
             }
             let remaining = end.saturating_duration_since(Instant::now());
             assert!(!remaining.is_zero(), "timed out waiting for {what}");
-            record = self.changed.wait_timeout(record, remaining).unwrap().0;
+            self.changed.wait_for(&mut record, remaining);
         }
     }
 
@@ -64,11 +65,11 @@ impl Recorder {
     }
 
     pub fn with<T>(&self, read: impl FnOnce(&mut Record) -> T) -> T {
-        read(&mut self.record.lock().unwrap())
+        read(&mut self.record.lock())
     }
 
     fn update(&self, update: impl FnOnce(&mut Record)) {
-        update(&mut self.record.lock().unwrap());
+        update(&mut self.record.lock());
         self.changed.notify_all();
     }
 }

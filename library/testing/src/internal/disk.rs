@@ -6,11 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{io, mem, thread};
 
 use littleraft::disk::{Disk, DiskFile, DiskLock};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::random::{Random, mix};
 
@@ -251,7 +252,7 @@ impl SimDisk {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Schedules a failure after `operations` more operations.

@@ -4,14 +4,15 @@
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 use std::{io, mem};
 
 use littleraft::internal::{Host, Observation, Task, TaskKind};
 use littleraft_core::Now;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::disk::{Failure, SimDisk};
 use super::random::Random;
@@ -233,7 +234,7 @@ impl Wake for Signal {
 
 impl Shared {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,7 +3,9 @@
 use std::io::{self, ErrorKind};
 use std::mem;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::MemoryDisk;
 use crate::disk::{DiskFile, DiskLock};
@@ -22,7 +24,7 @@ pub(super) struct FileState {
 
 impl SharedFile {
     pub(super) fn state(&self) -> MutexGuard<'_, FileState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn truncate(&self) {

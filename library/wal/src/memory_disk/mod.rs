@@ -7,7 +7,9 @@ mod tree;
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use self::file::{FileLock, OpenFile, SharedFile};
 use self::tree::Tree;
@@ -34,7 +36,7 @@ impl MemoryDisk {
     }
 
     fn tree(&self) -> MutexGuard<'_, Tree> {
-        self.tree.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tree.lock()
     }
 
     fn handle(&self, file: SharedFile) -> Arc<dyn DiskFile> {

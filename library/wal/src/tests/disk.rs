@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{Disk, DiskFile, DiskLock};
 
@@ -118,7 +120,7 @@ impl Drop for TestLock {
 
 impl TestDisk {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("mutex should not be poisoned")
+        self.0.lock()
     }
 
     /// Returns the disk after a power loss, with only synced data and synced directory entries.

@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use littleraft::membership::Membership;
 use littleraft::raw::LogId;
 use littleraft_core::{HardState, Identity, Restored, SnapshotMeta, Write};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::restart::ExpectedContent;
 
@@ -168,11 +169,11 @@ pub(crate) struct Durable {
 impl Durable {
     /// Returns the durable log.
     pub(crate) fn log(&self) -> MutexGuard<'_, LogImage> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        self.log.lock()
     }
 
     fn expected(&self) -> MutexGuard<'_, ExpectedContent> {
-        self.expected.lock().unwrap_or_else(PoisonError::into_inner)
+        self.expected.lock()
     }
 
     /// Compares the log that the replica has opened with the expected one, and adopts it.
@@ -196,7 +197,7 @@ impl Durable {
 
     /// Returns the identity with which the replica has tried to enter a cluster, if it has.
     pub(crate) fn entered(&self) -> MutexGuard<'_, Option<Identity>> {
-        self.entered.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entered.lock()
     }
 
     /// Sets whether the next startup may drop corrupt entries.

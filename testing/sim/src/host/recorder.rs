@@ -1,6 +1,6 @@
 //! Records what a process does during a poll, so that the world can check it afterward.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::{io, mem};
 
 use littleraft::error::{StartError, StopReason};
@@ -8,6 +8,7 @@ use littleraft::internal::{Corruption, Injector, Observation};
 use littleraft::transport::{Cluster, Inbox, Message};
 use littleraft_core::{Fetch, MemberId, Outputs, Raft, RaftEvent, Write};
 use littleraft_wal::Error as WalError;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::checks::Durable;
 
@@ -86,7 +87,7 @@ impl Recorder {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Record>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

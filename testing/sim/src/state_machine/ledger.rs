@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use littleraft::raw::{Bytes, LogId};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::report::Violation;
 
@@ -73,7 +74,7 @@ pub(crate) struct SharedLedger(Arc<Mutex<Ledger>>);
 impl SharedLedger {
     /// Locks the ledger.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Ledger> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::io::Read;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::SystemTime;
 
 use bytes::{Buf, Bytes};
@@ -15,6 +15,7 @@ use littleraft_core::Codec;
 use littleraft_testing::internal::disk::SimDisk;
 use littleraft_testing::internal::random::Random;
 use littleraft_wal::Disk;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Simulated;
 use super::ledger::{Applied, Incarnation, SharedLedger};
@@ -43,7 +44,7 @@ pub(crate) struct SharedMachine<M> {
 
 impl<M: RawStateMachine> SharedMachine<M> {
     pub(crate) fn lock(&self) -> MutexGuard<'_, M> {
-        self.machine.lock().unwrap_or_else(PoisonError::into_inner)
+        self.machine.lock()
     }
 
     /// Each diverged replica has a different digest, so they never outvote the others.

@@ -6,10 +6,11 @@ mod peers;
 mod sources;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt, stream};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
@@ -20,7 +21,6 @@ use self::cluster::ClusterState;
 use self::sources::{Source, Sources, Update};
 use super::clock::now;
 use super::feed::Feed;
-use super::lock;
 use super::recorder::Recorder;
 use crate::frame::Frame;
 
@@ -56,7 +56,7 @@ impl Merger {
 
     /// Returns the merge task, and starts it if necessary.
     pub fn running(&self) -> Arc<Merge> {
-        let mut running = lock(&self.running);
+        let mut running = self.running.lock();
         running.upgrade().unwrap_or_else(|| {
             let frames = Arc::new(Feed::new(HISTORY_MAX));
             let (history_loaded, has_history) = watch::channel(false);

@@ -1,12 +1,13 @@
 //! On real threads, a snapshot is streamed with bounded memory.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
 use futures_channel::mpsc;
 use littleraft_core::LogId;
 use littleraft_core::message::Content;
+use parking_lot::Mutex;
 
 use super::receive::{chunk, intact_stream};
 use crate::host::threads::{RealHost, block_on};
@@ -112,7 +113,7 @@ struct BufferStager(Mutex<Vec<u8>>);
 
 impl Stager for BufferStager {
     fn stage(&self, _: LogId, snapshot: &mut dyn io::Read) -> io::Result<Vec<u8>> {
-        snapshot.read_to_end(&mut self.0.lock().unwrap())?;
+        snapshot.read_to_end(&mut self.0.lock())?;
         Ok(Vec::new())
     }
 }
@@ -142,7 +143,7 @@ fn blocked_stager_delays_the_replies() {
     let mut env = on_threads();
     let stager = Arc::new(BufferStager::default());
     let state = "x".repeat(CHUNKS * CHUNK_BYTES);
-    let lock = stager.0.lock().unwrap();
+    let lock = stager.0.lock();
     receive(&env, stager.clone(), &state, 2 * CHUNKS);
     wait(env.reports.ready());
     let mut replies = 0;
@@ -153,7 +154,7 @@ fn blocked_stager_delays_the_replies() {
     drop(lock);
     let files = env.storage.files.clone();
     join(env);
-    assert!(*stager.0.lock().unwrap() == state.as_bytes());
+    assert!(*stager.0.lock() == state.as_bytes());
     files.verify(LogId::new(5, 1)).unwrap();
 }
 
