@@ -7,8 +7,8 @@ use littleraft_api::etcdserverpb::watch_client::WatchClient;
 use littleraft_api::etcdserverpb::watch_request::RequestUnion;
 use littleraft_api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use littleraft_launcher::{Addresses, Product, Server};
+use tokio_stream::once;
 use tonic::Streaming;
-use tonic::codegen::tokio_stream::once;
 use tonic::transport::Channel;
 
 use crate::common::connect;

@@ -10,8 +10,8 @@ use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
-use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 
 use crate::backup::file;
 use crate::store::StoreView;
@@ -131,7 +131,7 @@ mod tests {
     use littleraft::raw::{DurableStateMachine, LibraryState, LogId};
     use littleraft_api::etcdserverpb::PutRequest;
     use tokio::sync::Semaphore;
-    use tonic::codegen::tokio_stream::StreamExt;
+    use tokio_stream::StreamExt;
 
     use super::*;
     use crate::command::command::Kind;

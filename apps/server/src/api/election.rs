@@ -11,7 +11,7 @@ use littleraft_api::etcdserverpb::request_op::Request as Op;
 use littleraft_api::etcdserverpb::{PutRequest, ResponseHeader, TxnRequest};
 use littleraft_api::mvccpb::KeyValue;
 use tokio::sync::mpsc::{Sender, channel};
-use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::callers::caller;

@@ -8,8 +8,8 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use littleraft_api::SCHEMA;
 use tonic::Status;
-use tonic::codegen::Service;
 use tonic::server::NamedService;
+use tower::Service;
 
 use super::request_metrics::MethodCounters;
 use super::{Api, large_txn};

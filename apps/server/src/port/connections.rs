@@ -14,8 +14,8 @@ use tokio::sync::mpsc::{Sender, channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep, timeout_at};
 use tokio_rustls::server::TlsStream;
+use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::either::Either;
-use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 
 use crate::port::anonymous::{AnonymousConnections, AuthState};
 use crate::port::authority::AuthorityFilter;

@@ -6,13 +6,16 @@ use std::task::{Context, Poll};
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
-use tonic::codegen::{BoxFuture, Service};
+use tower::Service;
+
+type ResponseFuture = BoxFuture<'static, Result<Response, Infallible>>;
 
 /// An async function from a request to its response. Unlike axum's routers and middleware, nested
 /// handlers are not cloned for each request, which is a large part of the cost of a small request.
 #[derive(Clone)]
-pub struct Handler(Arc<dyn Fn(Request) -> BoxFuture<Response, Infallible> + Send + Sync>);
+pub struct Handler(Arc<dyn Fn(Request) -> ResponseFuture + Send + Sync>);
 
 impl Handler {
     /// Creates a handler that calls `handle` with `state` and each request.
@@ -49,7 +52,7 @@ impl Handler {
 impl Service<Request<tonic::body::Body>> for Handler {
     type Response = Response;
     type Error = Infallible;
-    type Future = BoxFuture<Response, Infallible>;
+    type Future = ResponseFuture;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))

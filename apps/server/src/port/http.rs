@@ -19,8 +19,8 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
+use tokio_stream::StreamExt;
 use tokio_util::sync::CancellationToken;
-use tonic::codegen::tokio_stream::StreamExt;
 
 use super::anonymous::RequestGuard;
 use super::coalesce::Coalescing;

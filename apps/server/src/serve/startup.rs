@@ -19,8 +19,8 @@ use tokio::sync::mpsc::channel;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
+use tokio_stream::StreamExt;
 use tokio_util::sync::CancellationToken;
-use tonic::codegen::tokio_stream::StreamExt;
 
 use super::notify;
 use crate::api::unavailable;

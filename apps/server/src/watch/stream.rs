@@ -14,7 +14,6 @@ use littleraft_api::etcdserverpb::{
 use littleraft_api::mvccpb::Event;
 use prost::Message;
 use tokio::time::{Instant, Interval, interval_at};
-use tonic::codegen::tokio_stream;
 use tonic::{Status, Streaming};
 
 use super::hub::Hub;

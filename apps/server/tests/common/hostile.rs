@@ -15,9 +15,9 @@ use littleraft_api::etcdserverpb::request_op::Request as Op;
 use littleraft_api::etcdserverpb::*;
 use prost::Message;
 use tonic::body::Body;
-use tonic::codegen::Service;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
+use tower::Service;
 
 pub const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";
 pub const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";

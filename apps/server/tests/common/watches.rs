@@ -7,7 +7,7 @@ use littleraft_api::etcdserverpb::{
 };
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::time::timeout;
-use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 

@@ -4,7 +4,6 @@ use littleraft_api::etcdserverpb::lease_client::LeaseClient;
 use littleraft_api::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest,
 };
-use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;
 
 use crate::cluster::TestCluster;

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use axum::http::uri::PathAndQuery;
 use littleraft_api::etcdserverpb::request_op::Request as Op;
 use littleraft_api::etcdserverpb::{
     PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest,
 };
 use tokio::task::JoinSet;
 use tonic::client::Grpc;
-use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 use tonic::{Request, Streaming};
 use tonic_prost::ProstCodec;

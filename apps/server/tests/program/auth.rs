@@ -18,7 +18,7 @@ use littleraft_api::etcdserverpb::request_op::Request as Op;
 use littleraft_api::etcdserverpb::watch_request::RequestUnion;
 use littleraft_api::etcdserverpb::*;
 use tokio::sync::mpsc;
-use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use axum::http::{Request, StatusCode};
 use littleraft_test_support::{skipped, until};
 use tonic::body::Body;
-use tonic::codegen::Service;
+use tower::Service;
 
 use crate::common::timeouts::{TEST_TIMEOUT, block_on};
 use crate::common::{Server, TWO_AND_A_WITNESS, free_port};

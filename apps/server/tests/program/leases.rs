@@ -18,7 +18,6 @@ use littleraft_api::lock::{LockRequest, UnlockRequest};
 use littleraft_test_support::{eventually_async, until};
 use tokio::time::timeout;
 use tonic::Response;
-use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;
 
 use crate::common::timeouts::block_on;

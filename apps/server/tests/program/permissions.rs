@@ -22,9 +22,9 @@ use littleraft_api::etcdserverpb::*;
 use littleraft_api::health::HealthCheckRequest;
 use littleraft_api::lock::{LockRequest, UnlockRequest};
 use prost::Message;
+use tokio_stream::{StreamExt, iter, pending};
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic::codegen::tokio_stream::{StreamExt, iter, pending};
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 

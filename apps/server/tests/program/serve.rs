@@ -5,6 +5,7 @@ use std::net::TcpStream;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
+use axum::http::uri::PathAndQuery;
 use bytes::Bytes;
 use littleraft_api::etcdserverpb::maintenance_client::MaintenanceClient;
 use littleraft_api::etcdserverpb::request_op::Request;
@@ -390,7 +391,7 @@ fn http_endpoints_and_unknown_methods_respond() {
     assert_eq!(vars["raft.status"]["raftState"], "StateLeader", "{vars}");
     assert!(http(server.address(), "/nothing").starts_with("HTTP/1.1 404"));
     let status = block_on(async {
-        let path = tonic::codegen::http::uri::PathAndQuery::from_static("/etcdserverpb.KV/Unknown");
+        let path = PathAndQuery::from_static("/etcdserverpb.KV/Unknown");
         let mut client = tonic::client::Grpc::new(server.channel().await);
         client.ready().await.expect("channel should be ready");
         let codec = tonic_prost::ProstCodec::<PutRequest, PutRequest>::default();

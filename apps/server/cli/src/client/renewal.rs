@@ -6,7 +6,6 @@ use littleraft_api::etcdserverpb::lease_client::LeaseClient;
 use littleraft_api::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::Status;
-use tonic::codegen::tokio_stream;
 
 use super::credentials::AuthenticatedChannel;
 use super::endpoints::BACKOFF;

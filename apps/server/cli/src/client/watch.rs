@@ -14,7 +14,7 @@ use littleraft_api::etcdserverpb::{
 };
 use littleraft_api::mvccpb::Event;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
-use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::args::range;

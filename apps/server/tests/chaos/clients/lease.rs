@@ -5,7 +5,6 @@ use std::time::Duration;
 use littleraft_api::etcdserverpb::lease_client::LeaseClient;
 use littleraft_api::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest};
 use littleraft_launcher::client::{Client, timed};
-use tonic::codegen::tokio_stream;
 use tonic::{Response, Status};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);

@@ -4,7 +4,6 @@ use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_api::etcdserverpb::lease_client::LeaseClient;
 use littleraft_api::etcdserverpb::{LeaseLeasesRequest, RangeRequest};
 use tonic::Response;
-use tonic::codegen::tokio_stream;
 use tonic::transport::Channel;
 
 use super::listener::Listener;
