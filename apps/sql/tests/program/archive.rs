@@ -114,16 +114,22 @@ fn export_and_import_restore_one_database() {
 
 #[test]
 fn archive_failure_is_reported_and_does_not_block_writes() {
-    let cluster = Cluster::new(SQL, 1);
+    let mut cluster = Cluster::new(SQL, 1);
+    // The archive counts as up to date only while a round of the archiver takes less than five
+    // times this value, so a shorter one would never be met on a busy host.
+    cluster.max_lag = "1s";
     cluster.bootstrap_without_archive();
     fs::write(cluster.path("archive"), "no directory").expect("file should be writable");
     let sql = &cluster.serve(&[])[0];
     create(sql, "ada");
     let await_text = |part: &str, read: &dyn Fn() -> String| {
         eventually(|| {
-            Some(read())
-                .filter(|text| text.contains(part))
-                .ok_or_else(read)
+            let text = read();
+            if text.contains(part) {
+                Ok(text)
+            } else {
+                Err(text)
+            }
         })
     };
     await_text("nothing has been archived since", &|| sql.log());
