@@ -95,17 +95,27 @@ fn restore_recovers_a_deleted_job_on_three_replicas() {
 
 #[test]
 fn sigterm_archives_the_last_writes() {
-    // Retry, because on a slow disk the archiver may exceed its two-second shutdown timeout.
+    // Retry, because on a slow disk the archiver may exceed its shutdown timeout.
     eventually(|| {
         let mut cluster = Cluster::new(JOBS, 1);
+        // Archive the first snapshot beforehand, because a stopping archiver has only two seconds
+        // to complete one.
+        drop(cluster.start(&[]));
         cluster.max_lag = "1h";
         let mut jobs = cluster.serve(&[]).remove(0);
+        // Wait until the archiver has resumed the timeline. Its second round is not due before
+        // SIGTERM.
+        eventually(|| {
+            let stats = send_request(&jobs, "stats");
+            let is_starting = stats.contains("archive-last-snapshot-timestamp-seconds: 0\n");
+            ensure(!is_starting, stats)
+        });
         send_request(&jobs, "put 0 0 60 4\r\nlast");
         jobs.terminate();
         fs::remove_dir_all(cluster.path("1")).expect("data directory should exist");
         cluster.restore_one(1, &[])?;
         let found = send_request(&cluster.serve(&[])[0], "peek 1");
-        found.contains("last").then_some(()).ok_or(found)
+        ensure(found.contains("last"), found)
     });
 }
 
