@@ -6,11 +6,9 @@
 
 pub mod client;
 mod cluster;
-mod ports;
 mod process;
 mod server;
 
 pub use cluster::{Cluster, poll};
-pub use ports::{free_port, free_url};
 pub use process::Process;
 pub use server::{Addresses, MemberFlags, Product, Server};

@@ -7,11 +7,10 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use littleraft_launcher::client::Client;
-use littleraft_test_support::eventually_async;
+use littleraft_test_support::{eventually_async, free_address};
 use tokio::task::JoinHandle;
 use tonic::Status;
 
-use crate::common::free_port;
 use crate::journal::Journal;
 use crate::link::Link;
 use crate::member::{Address, Member};
@@ -46,7 +45,7 @@ impl Cluster {
         let mut network = Network::new(rng);
         let mut addresses = Vec::new();
         for slot in 0..COUNT {
-            addresses.push(address(slot, free_port(), &mut network));
+            addresses.push(address(slot, free_address().port(), &mut network));
         }
         let entries: Vec<String> = addresses.iter().map(Address::entry).collect();
         let initial_members = entries.join(",");
@@ -309,7 +308,7 @@ impl Cluster {
 }
 
 fn address(number: usize, client: u16, network: &mut Network) -> Address {
-    let private = free_port();
+    let private = free_address().port();
     Address {
         name: format!("s{number}"),
         client,

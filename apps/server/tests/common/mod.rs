@@ -18,8 +18,7 @@ use std::time::Duration;
 use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_launcher::client::Client;
 use littleraft_launcher::{MemberFlags, Process};
-pub use littleraft_launcher::{free_port, free_url};
-use littleraft_test_support::eventually_async;
+use littleraft_test_support::{eventually_async, free_address};
 use tempfile::TempDir;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -89,12 +88,17 @@ pub fn try_http(address: &str, path: &str) -> std::io::Result<String> {
     Ok(response)
 }
 
+/// Returns an HTTP URL with a free port.
+pub fn free_url() -> String {
+    format!("http://{}", free_address())
+}
+
 /// Returns a URL with a free port. The scheme is `https` if `flags` contains one of the flags in
 /// `tls_flags`.
 fn url(flags: &[&str], tls_flags: [&str; 2]) -> String {
     let is_tls = flags.iter().any(|flag| tls_flags.contains(flag));
     let scheme = if is_tls { "https" } else { "http" };
-    format!("{scheme}://127.0.0.1:{}", free_port())
+    format!("{scheme}://{}", free_address())
 }
 
 /// Adds a flag and its value to `flags`, unless they already set it.

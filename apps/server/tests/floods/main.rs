@@ -13,12 +13,13 @@ use std::time::{Duration, Instant};
 
 use littleraft_api::etcdserverpb::kv_client::KvClient;
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
+use littleraft_test_support::free_address;
 use tonic::Status;
 use tonic::transport::Channel;
 
 use attacks::{ATTACKS, Target};
+use common::Server;
 use common::hostile::{add_users, authenticate, fill, with_token};
-use common::{Server, free_port};
 
 const SLOWDOWN_MAX: f64 = 5.0;
 const MEMORY_MAX: u64 = 2 << 30;
@@ -109,7 +110,8 @@ async fn is_fast_enough(attack: &str, time: Duration) -> Result<bool, Status> {
 /// Starts three members and creates keys and users. The first member also serves metrics and the
 /// dashboard.
 async fn cluster() -> (Vec<Server>, Target) {
-    let [metrics, dashboard] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+    let metrics = free_address().to_string();
+    let dashboard = free_address().to_string();
     let mut servers = Server::three_with_elections(&[]);
     let first = &mut servers[0];
     first.kill();

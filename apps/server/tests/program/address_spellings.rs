@@ -1,12 +1,14 @@
 //! Different spellings of an address must identify the same member.
 
-use crate::common::{Server, free_port};
+use littleraft_test_support::free_address;
+
+use crate::common::Server;
 use crate::ctl::{rejected, retry};
 
 /// Adds a member by host name, then starts it with its IP address using `start`.
 fn joins_by_its_address(start: impl Fn(&str, &str) -> Server) {
     let first = Server::single();
-    let port = free_port();
+    let port = free_address().port();
     retry(&first.client_url, &["put", "key", "value"]);
     let added = format!("http://LocalHost:{port}");
     retry(

@@ -7,13 +7,13 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use littleraft_archive::time::Utc;
-use littleraft_test_support::until;
+use littleraft_test_support::{free_address, until};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::accounts::{Accounts, ROOT};
 use crate::backup::{identity, logged, remove_data};
-use crate::common::{PROGRAM, Server, free_port, http, temp_dir};
+use crate::common::{PROGRAM, Server, http, temp_dir};
 use crate::ctl::{after, retry, revision};
 use crate::dashboard::frames;
 
@@ -309,7 +309,7 @@ fn recovered_cluster_continues_above_all_archived_revisions() {
 #[test]
 fn archive_lag_is_reported_in_status_metrics_dashboard_and_log() {
     let archive = Archive::new();
-    let dashboard = format!("127.0.0.1:{}", free_port());
+    let dashboard = free_address().to_string();
     let obstacle = std::path::Path::new(&archive.url)
         .parent()
         .expect("path should have a parent");

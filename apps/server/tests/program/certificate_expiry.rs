@@ -6,10 +6,10 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 
-use littleraft_test_support::{Authority, until};
+use littleraft_test_support::{Authority, free_address, until};
 use time::{Duration, OffsetDateTime};
 
-use crate::common::{Server, free_port, temp_dir};
+use crate::common::{Server, temp_dir};
 use crate::ctl::after;
 
 const METRIC: &str = "little_raft_certificate_expiry_timestamp_seconds{";
@@ -61,7 +61,7 @@ fn expiry_metric_covers_all_certificates_and_tracks_files() {
     let both = [&ca, &authority.issue_until("other", 2084).certificate];
     let both = both.map(|file| fs::read_to_string(file).expect("path should exist"));
     fs::write(&two, both.concat()).expect("path should be writable");
-    let address = format!("127.0.0.1:{}", free_port());
+    let address = free_address().to_string();
     let flags = [
         ["--listen-metrics-urls", &format!("http://{address}")],
         ["--cert-file", name(&own.certificate)],
@@ -91,7 +91,7 @@ fn expiry_metric_covers_all_certificates_and_tracks_files() {
 
 #[test]
 fn witness_reports_expiry_of_generated_certificates() {
-    let address = format!("127.0.0.1:{}", free_port());
+    let address = free_address().to_string();
     let url = format!("http://{address}");
     let full = ["--initial-witnesses=m1", "--peer-auto-tls"];
     let more = ["--witness", "--auto-tls", "--listen-metrics-urls", &url];

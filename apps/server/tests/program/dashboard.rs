@@ -5,9 +5,10 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use littleraft_dashboard::frame::{Condition, Frame, State};
+use littleraft_test_support::free_address;
 
 use crate::accounts::Accounts;
-use crate::common::{Server, free_port, http};
+use crate::common::{Server, http};
 use crate::ctl::{ctl, retry};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -34,7 +35,7 @@ pub fn frames(address: &str, headers: &str) -> impl Iterator<Item = Frame> {
 /// Starts three servers. Returns the servers and the address of the first server's dashboard.
 fn three_with_dashboard() -> (Vec<Server>, String) {
     let mut servers = Server::three();
-    let dashboard = format!("127.0.0.1:{}", free_port());
+    let dashboard = free_address().to_string();
     servers[0].kill();
     servers[0].set_flag("--listen-dashboard-urls", &format!("http://{dashboard}"));
     servers[0].restart();

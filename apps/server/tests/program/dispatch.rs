@@ -5,12 +5,12 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use axum::http::{Request, StatusCode};
-use littleraft_test_support::{skipped, until};
+use littleraft_test_support::{free_address, skipped, until};
 use tonic::body::Body;
 use tower::Service;
 
 use crate::common::timeouts::{TEST_TIMEOUT, block_on};
-use crate::common::{Server, TWO_AND_A_WITNESS, free_port};
+use crate::common::{Server, TWO_AND_A_WITNESS};
 use crate::ctl::{ctl, retry, text};
 
 const PUT: &str = "/etcdserverpb.KV/Put";
@@ -176,7 +176,7 @@ fn http_restrictions_match_etcd() {
 
 #[test]
 fn dashboard_rejects_unknown_hosts_and_origins() {
-    let dashboard = format!("127.0.0.1:{}", free_port());
+    let dashboard = free_address().to_string();
     let mut server = started(&[&format!("--listen-dashboard-urls=http://{dashboard}")]);
     let about =
         |headers: &[&str]| code(&send_request(&dashboard, "GET /about", headers, "")).to_owned();
@@ -193,7 +193,8 @@ fn dashboard_rejects_unknown_hosts_and_origins() {
 
 #[test]
 fn each_port_serves_only_its_own_endpoints() {
-    let [http, metrics] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+    let http = free_address().to_string();
+    let metrics = free_address().to_string();
     let server = started(&[
         &format!("--listen-client-http-urls=http://{http}"),
         &format!("--listen-metrics-urls=http://{metrics}"),
@@ -216,7 +217,7 @@ fn each_port_serves_only_its_own_endpoints() {
 fn witness_restricts_its_ports_like_other_members() {
     let mut servers = Server::cluster(TWO_AND_A_WITNESS);
     let witness = &mut servers[2];
-    let metrics = format!("127.0.0.1:{}", free_port());
+    let metrics = free_address().to_string();
     witness.kill();
     witness.set_flag("--listen-metrics-urls", &format!("http://{metrics}"));
     witness.set_flag("--host-whitelist", "localhost");

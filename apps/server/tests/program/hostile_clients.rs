@@ -16,7 +16,7 @@ use littleraft_api::etcdserverpb::{
 };
 use littleraft_api::lock::lock_client::LockClient;
 use littleraft_api::lock::{LockRequest, UnlockRequest};
-use littleraft_test_support::{Authority, until};
+use littleraft_test_support::{Authority, free_address, until};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tonic::Code;
@@ -24,7 +24,7 @@ use tonic::transport::Channel;
 
 use crate::common::hostile::*;
 use crate::common::timeouts::{TEST_TIMEOUT, block_on};
-use crate::common::{Server, TIMEOUT, free_port, http, temp_dir, when_available};
+use crate::common::{Server, TIMEOUT, http, temp_dir, when_available};
 
 /// Returns the number of the server's threads (`task`) or open files (`fd`).
 fn count(server: &Server, what: &str) -> usize {
@@ -401,11 +401,11 @@ fn lagging_member_enforces_newly_enabled_authentication() {
 
 #[test]
 fn dashboard_streams_are_limited_and_use_one_file_each() {
-    let response = format!("127.0.0.1:{}", free_port());
-    let server = Server::single_with(&["--listen-dashboard-urls", &format!("http://{response}")]);
+    let dashboard = free_address().to_string();
+    let server = Server::single_with(&["--listen-dashboard-urls", &format!("http://{dashboard}")]);
     block_on(async { fill(&server.channel().await, 1).await });
     let open = |_| {
-        let mut stream = TcpStream::connect(&response).expect("server should accept connections");
+        let mut stream = TcpStream::connect(&dashboard).expect("server should accept connections");
         let sent = stream.write_all(b"GET /frames HTTP/1.0\r\n\r\n");
         sent.expect("request should be sent");
         let mut stream = BufReader::new(stream);

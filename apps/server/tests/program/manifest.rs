@@ -1,11 +1,11 @@
 //! Runs servers with the arguments in our Kubernetes manifest. Only the addresses and the volume's
 //! mount point are replaced.
 
-use littleraft_test_support::until;
+use littleraft_test_support::{free_address, until};
 
 use yaml_rust2::{Yaml, YamlLoader};
 
-use crate::common::{Server, free_port, temp_dir};
+use crate::common::{Server, temp_dir};
 use crate::ctl::{ctl, members, retry};
 
 const MANIFEST: &str = "../packaging/kubernetes.yaml";
@@ -19,7 +19,7 @@ impl Network {
     fn new() -> Self {
         let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
         let host = if has_ipv6 { "[::1]" } else { "127.0.0.1" };
-        let address = |_| format!("{host}:{}", free_port());
+        let address = |_| format!("{host}:{}", free_address().port());
         Self(std::array::from_fn(|_| std::array::from_fn(address)))
     }
 

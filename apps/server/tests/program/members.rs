@@ -3,7 +3,7 @@
 use littleraft_test_support::until;
 use serde_json::Value;
 
-use crate::common::{SHORT_ELECTION, Server, free_port, free_url};
+use crate::common::{SHORT_ELECTION, Server, free_url};
 use crate::ctl::{ctl_at, rejected, retry, text};
 
 fn endpoints(servers: &[&Server]) -> String {
@@ -490,7 +490,7 @@ fn joining_member_logs_what_it_waits_for() {
     assert_eq!(retry(&joiner.client_url, &["get", "key"]), "key\nx\n");
 
     // The only other member in this server's `--initial-cluster` does not exist.
-    let unreachable = format!("nobody=http://127.0.0.1:{}", free_port());
+    let unreachable = format!("nobody={}", free_url());
     let mut joiner = Server::joining("lost", &free_url(), &unreachable, &[]);
     until("the log message", || {
         joiner

@@ -15,7 +15,7 @@ use littleraft_server::config::ServeArgs;
 use littleraft_test_support::skipped;
 
 use crate::common::timeouts::{self, TEST_TIMEOUT, block_on};
-use crate::common::{PROGRAM, Server, free_port, temp_dir};
+use crate::common::{PROGRAM, Server, free_url, temp_dir};
 use crate::ctl::{self, retry};
 
 #[test]
@@ -143,15 +143,13 @@ fn file_system_without_locks_is_reported() {
     }
     let dir = temp_dir();
     let data = dir.path().join("data").display().to_string();
-    let client = free_port();
-    let peer = free_port();
     let mut command = Command::new("strace");
     command
         .args(["-f", "-qq", "-o", "/dev/null", "-e", "trace=flock"])
         .args(["-e", "inject=flock:error=ENOLCK"])
         .args([PROGRAM, "serve", "--data-dir", &data])
-        .arg(format!("--listen-client-urls=http://127.0.0.1:{client}"))
-        .arg(format!("--listen-peer-urls=http://127.0.0.1:{peer}"));
+        .arg(format!("--listen-client-urls={}", free_url()))
+        .arg(format!("--listen-peer-urls={}", free_url()));
     let rejected = timeouts::output(&mut command);
     let logged = ctl::text(&rejected.stderr);
     assert_eq!(rejected.status.code(), Some(1), "{logged}");

@@ -13,15 +13,14 @@ use littleraft_api::etcdserverpb::{PutRequest, RangeRequest, StatusRequest};
 use littleraft_api::health::HealthCheckRequest;
 use littleraft_api::health::health_check_response::ServingStatus;
 use littleraft_api::health::health_client::HealthClient;
-use littleraft_test_support::until;
+use littleraft_test_support::{free_address, until};
 use tempfile::TempDir;
 
 use crate::accounts::Accounts;
 use crate::cluster::leader;
 use crate::common::timeouts::{block_on, poll};
 use crate::common::{
-    Server, TIMEOUT, disable_elections, free_port, free_url, http, temp_dir, try_http,
-    when_available,
+    Server, TIMEOUT, disable_elections, free_url, http, temp_dir, try_http, when_available,
 };
 use crate::ctl::{ctl, members, retry, text};
 use crate::transcript::CHEAP_PASSWORDS;
@@ -617,7 +616,7 @@ fn rejoining_member_requires_authentication_for_dashboard_and_status() {
         block_on(when_available(put)).expect("put should succeed");
     }
     Accounts::at(&servers[0].client_url).enable_with_root();
-    let dashboard = format!("127.0.0.1:{}", free_port());
+    let dashboard = free_address().to_string();
     detach_volume(&mut servers[follower]);
     servers[follower].set_flag("--listen-dashboard-urls", &format!("http://{dashboard}"));
     servers[follower].restart();

@@ -12,12 +12,12 @@ use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{
     AlarmRequest, AlarmType, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use littleraft_test_support::{until, until_some};
+use littleraft_test_support::{free_address, until, until_some};
 use prost::Message;
 use tonic::Code;
 
 use crate::common::timeouts::{block_on, output};
-use crate::common::{PROGRAM, Server, free_port, free_url, http, temp_dir};
+use crate::common::{PROGRAM, Server, free_url, http, temp_dir};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -617,7 +617,7 @@ fn unread_responses_are_bounded() {
 fn client_fails_over_between_endpoints() {
     let server = Server::single();
     crate::ctl::retry(&server.client_url, &["get", "key"]);
-    let endpoints = format!("127.0.0.1:{},{}", free_port(), server.address());
+    let endpoints = format!("{},{}", free_address(), server.address());
     let put = run(&["--endpoints", &endpoints, "put", "key", "value"]);
     assert_eq!(String::from_utf8_lossy(&put.stdout), "OK\n");
     let get = run(&["get", "key", "--endpoints", &endpoints]);

@@ -6,14 +6,14 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use littleraft_api::authpb::permission::Type;
-use littleraft_test_support::{Authority, Issued, Side, until};
+use littleraft_test_support::{Authority, Issued, Side, free_address, until};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::accounts::{Accounts, ROOT};
-use crate::common::{Server, free_port, free_url, temp_dir};
+use crate::common::{Server, free_url, temp_dir};
 use crate::ctl::{ctl, retry, text};
 
 fn name(path: &Path) -> &str {
@@ -200,7 +200,7 @@ fn auto_tls_certificate_can_be_trusted_by_clients() {
 /// etcd supports TLS and plaintext on the same port, so that a running cluster can migrate to TLS.
 #[test]
 fn one_port_serves_both_tls_and_plaintext() {
-    let address = format!("127.0.0.1:{}", free_port());
+    let address = free_address().to_string();
     let socket = temp_dir();
     let path = socket.path().join("socket");
     let urls = [
@@ -286,7 +286,7 @@ fn peers_and_joining_members_use_tls() {
         let servers = Server::three_with(flags);
         retry(&servers[0].client_url, &["put", "key", "x"]);
         assert_eq!(retry(&servers[1].client_url, &["get", "key"]), "key\nx\n");
-        let peer_url = format!("https://127.0.0.1:{}", free_port());
+        let peer_url = format!("https://{}", free_address());
         let plain = peer_url.replace("https://", "http://");
         // Members use TLS regardless of the scheme given here.
         let add = ["member", "add", "m3", "--peer-urls", &plain];

@@ -3,13 +3,13 @@
 mod collector;
 
 use littleraft_api::etcdserverpb::PutRequest;
-use littleraft_test_support::{eventually_async, until};
+use littleraft_test_support::{eventually_async, free_address, until};
 use rustix::process::{WaitOptions, waitpid};
 use tonic::{Request, Status};
 
 use crate::cluster::leader;
+use crate::common::Server;
 use crate::common::timeouts::block_on;
-use crate::common::{Server, free_port};
 use collector::{Collector, attribute};
 
 const ENABLE: &str = "--enable-distributed-tracing";
@@ -127,7 +127,7 @@ fn client_sampling_decision_overrides_sampling_rate() {
 #[test]
 fn unreachable_collector_warns_once_and_fails_no_requests() {
     block_on(async {
-        let port = free_port();
+        let port = free_address().port();
         let address = format!("--distributed-tracing-address=127.0.0.1:{port}");
         let no_batching = "OTEL_BSP_MAX_EXPORT_BATCH_SIZE=1";
         let mut server =
