@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use littleraft_test_support::{eventually, free_address};
 use tempfile::TempDir;
 
-use crate::Process;
+use crate::{Process, ensure};
 
 const ADMIN_TOKEN_FILE: &str = "admin-token";
 
@@ -32,7 +32,9 @@ impl Cluster {
     /// Prepares a cluster of `size` replicas of `binary`. Once
     /// [`serve`](Self::serve) has returned, a busy host does not change its leader.
     pub fn new(binary: &'static str, size: u64) -> Self {
-        let members = Vec::from_iter((1..=size).map(|id| format!("{id}={}", free_address())));
+        let members: Vec<String> = (1..=size)
+            .map(|id| format!("{id}={}", free_address()))
+            .collect();
         let directory = tempfile::tempdir().expect("temp dir should be created");
         fs::write(directory.path().join(ADMIN_TOKEN_FILE), "admin-secret")
             .expect("token should be written");
@@ -130,7 +132,7 @@ impl Cluster {
         eventually(|| {
             let list = self.run(&["archive", "list", "--archive-url=archive"])?;
             let newest = list.rsplit(" of cluster ").next().unwrap_or_default();
-            newest.contains("\n  from ").then_some(()).ok_or(list)
+            ensure(newest.contains("\n  from "), list)
         });
     }
 
@@ -168,7 +170,9 @@ impl Cluster {
         self.run(&["archive", "verify", "--archive-url=archive"])
             .expect("archive should be intact");
         drop(replicas);
-        (1..=self.size).for_each(|id| self.wipe(id));
+        for id in 1..=self.size {
+            self.wipe(id);
+        }
         let waiting = self.spawn(&[]);
         for replica in &waiting {
             replica.await_log("apps/docs/archive.md");
@@ -229,10 +233,9 @@ impl Cluster {
         let mut command = Command::new(self.binary);
         command.current_dir(&self.directory).args(args);
         command.env("LITTLE_RAFT_ENDPOINTS", self.endpoint.to_string());
-        command.envs(
-            self.admin_token_file
-                .map(|file| ("LITTLE_RAFT_ADMIN_TOKEN_FILE", file)),
-        );
+        if let Some(file) = self.admin_token_file {
+            command.env("LITTLE_RAFT_ADMIN_TOKEN_FILE", file);
+        }
         command.env("LITTLE_RAFT_ARCHIVE_URL", "archive");
         command
     }

@@ -67,7 +67,7 @@ impl Scenario {
             next_number: AtomicU64::new(1),
             acknowledged: Mutex::default(),
         };
-        scenario.replicas = Vec::from_iter((0..3).map(|index| scenario.serve(index)));
+        scenario.replicas = (0..3).map(|index| scenario.serve(index)).collect();
         Some(scenario)
     }
 
@@ -136,7 +136,9 @@ impl Scenario {
                 self.replicas[0].await_log("disk is full");
                 self.await_writes(30);
             } else {
-                (0..3).for_each(|index| self.await_rejection(index));
+                for index in 0..3 {
+                    self.await_rejection(index);
+                }
             }
         });
     }
@@ -182,7 +184,7 @@ impl Scenario {
         for replica in &self.replicas {
             eventually(|| {
                 let found = (self.app.read)(replica, &expected)?;
-                let lost = Vec::from_iter(expected.difference(&found));
+                let lost: Vec<_> = expected.difference(&found).collect();
                 ensure(lost.is_empty(), format!("lost writes: {lost:?}"))
             });
         }
@@ -226,7 +228,8 @@ impl Disk {
         let dir = tempfile::tempdir().unwrap();
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", "size=128m", "tmpfs"]);
-        if !(mount.arg(dir.path()).output()).is_ok_and(|output| output.status.success()) {
+        let output = mount.arg(dir.path()).output();
+        if !output.is_ok_and(|output| output.status.success()) {
             skipped("this user may not mount a tmpfs");
             return None;
         }
@@ -240,9 +243,11 @@ impl Disk {
 
     /// Uses up all free space.
     pub fn fill(&self) {
-        let mut options = File::options();
-        let mut ballast = options.create(true).append(true).open(self.ballast());
-        let ballast = ballast.as_mut().unwrap();
+        let mut ballast = File::options()
+            .create(true)
+            .append(true)
+            .open(self.ballast())
+            .unwrap();
         let block = vec![0; 1 << 20];
         while ballast.write_all(&block).is_ok() {}
     }

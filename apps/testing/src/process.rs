@@ -8,6 +8,8 @@ use std::process::{Child, Command, Stdio};
 use littleraft_test_support::{eventually, free_address};
 use tempfile::TempDir;
 
+use crate::ensure;
+
 /// A running replica. Dropping it ends the process without a graceful shutdown.
 pub struct Process {
     child: Child,
@@ -64,7 +66,7 @@ impl Process {
     pub fn await_log(&self, text: &str) {
         eventually(|| {
             let log = self.log();
-            log.contains(text).then_some(()).ok_or(log)
+            ensure(log.contains(text), log)
         });
     }
 

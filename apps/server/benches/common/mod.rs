@@ -38,7 +38,7 @@ pub fn compare<R>(
     pick: fn(&R) -> f64,
     target: Option<Bound>,
 ) {
-    let values = |rounds: &[R]| Vec::from_iter(rounds.iter().map(pick));
+    let values = |rounds: &[R]| rounds.iter().map(pick).collect::<Vec<_>>();
     for (name, rounds) in results {
         report.figure(
             &format!("{what}: {name}"),

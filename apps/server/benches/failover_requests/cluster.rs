@@ -53,7 +53,7 @@ impl FaultyCluster {
     /// results.
     pub async fn start(product: &Product, fault: Fault, parent: &Path) -> Self {
         let has_relays = fault == Fault::Partitioned;
-        let members = [(); 3].map(|()| {
+        let members: [Addresses; 3] = std::array::from_fn(|_| {
             if has_relays {
                 Addresses::behind_relay()
             } else {

@@ -30,7 +30,8 @@ async fn main() -> ExitCode {
         "specify a server to measure with --little-raft or --etcd"
     );
     println!(
-        "| the leader is | server | rounds | requests | failed | election, ms | maximum latency, ms | versions |"
+        "| the leader is | server | rounds | requests | failed | election, ms | \
+         maximum latency, ms | versions |"
     );
     println!("|---|---|---|---|---|---|---|---|");
     let mut missed = 0;

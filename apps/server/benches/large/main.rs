@@ -40,7 +40,10 @@ async fn main() -> ExitCode {
         {
             continue;
         }
-        let mut results = Vec::from_iter(stores.iter().map(|store| (store.product.name, vec![])));
+        let mut results: Vec<_> = stores
+            .iter()
+            .map(|store| (store.product.name, Vec::new()))
+            .collect();
         for _ in 0..rounds {
             for (store, (_, times)) in stores.iter_mut().zip(&mut results) {
                 times.push(match step {

@@ -32,7 +32,7 @@ async fn main() -> ExitCode {
         let mut clusters = Vec::new();
         let mut results = Vec::new();
         for product in common::products(&options) {
-            let members = [(); 3].map(|()| Addresses::free());
+            let members: [Addresses; 3] = std::array::from_fn(|_| Addresses::free());
             let cluster = Cluster::start(&product, &members, &common::parent_dir(&options));
             load.populate(&cluster).await;
             clusters.push(cluster);

@@ -93,8 +93,10 @@ impl Load {
         let cpu_before = cluster.cpu_time();
         let start = Instant::now();
         let clients = (1..).zip(connections.into_iter().cycle().take(self.clients));
-        let clients = clients.map(|(seed, client)| self.run_client(workload, client, seed, start));
-        let mut millis = JoinSet::from_iter(clients).join_all().await.concat();
+        let tasks: JoinSet<Vec<f64>> = clients
+            .map(|(seed, client)| self.run_client(workload, client, seed, start))
+            .collect();
+        let mut millis = tasks.join_all().await.concat();
         let rate = millis.len() as f64 / start.elapsed().as_secs_f64();
         let cpu = cluster.cpu_time() - cpu_before;
         millis.sort_by(f64::total_cmp);

@@ -44,8 +44,11 @@ async fn main() -> ExitCode {
     let watches = options.or("--watches", 10_000);
     let mut report = Report::new("watches", &options);
     let start = |product| Target::start(&product, &common::parent_dir(&options));
-    let targets = Vec::from_iter(common::products(&options).into_iter().map(start));
-    let mut delays = Vec::from_iter(targets.iter().map(|target| (target.name, Vec::new())));
+    let targets: Vec<Target> = common::products(&options).into_iter().map(start).collect();
+    let mut delays: Vec<_> = targets
+        .iter()
+        .map(|target| (target.name, Vec::new()))
+        .collect();
     for _ in 0..rounds {
         for (target, (_, delays)) in targets.iter().zip(&mut delays) {
             delays.push(delay(target, watchers, writes).await);

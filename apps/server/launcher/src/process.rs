@@ -46,7 +46,8 @@ impl Process {
         }
         let child = modify(&mut command).spawn();
         let child = child.unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
-        (self.child, self.status) = (Some(child), None);
+        self.child = Some(child);
+        self.status = None;
     }
 
     /// Returns whether the process was started, and its exit has not been observed yet.

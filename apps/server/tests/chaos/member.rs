@@ -92,10 +92,13 @@ impl Member {
             "--exit-with-stdin",
             SNAPSHOT_COUNT,
         ]);
-        let witnesses = witness.map(|name| format!("--initial-witnesses={name}"));
-        args.extend(witnesses);
+        if let Some(name) = witness {
+            args.push(format!("--initial-witnesses={name}"));
+        }
         let is_witness = witness == Some(&address.name);
-        args.extend(is_witness.then(|| "--witness".into()));
+        if is_witness {
+            args.push("--witness".into());
+        }
         Self {
             address,
             id: 0,

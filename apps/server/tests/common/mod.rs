@@ -244,11 +244,15 @@ impl Server {
     pub fn cluster(flags: &[&[&str]]) -> Vec<Self> {
         let first_witness = flags.iter().position(|flags| flags.contains(&"--witness"));
         let full_count = first_witness.unwrap_or(flags.len());
-        let mut long = Vec::from_iter(flags.iter().map(|flags| with_default(flags, LONG_ELECTION)));
+        let mut member_flags: Vec<Vec<&str>> = flags
+            .iter()
+            .map(|flags| with_default(flags, LONG_ELECTION))
+            .collect();
         // One member needs a short timeout to start the first election. Its request timeout
         // therefore stays at 7 s.
-        long[full_count - 1] = flags[full_count - 1].to_vec();
-        let servers = Self::cluster_with_elections(&Vec::from_iter(long.iter().map(Vec::as_slice)));
+        member_flags[full_count - 1] = flags[full_count - 1].to_vec();
+        let member_flags: Vec<&[&str]> = member_flags.iter().map(Vec::as_slice).collect();
+        let servers = Self::cluster_with_elections(&member_flags);
         let clients = servers[..full_count].iter().map(Self::client);
         // The caller may be inside another runtime.
         std::thread::scope(|scope| {

@@ -101,8 +101,9 @@ fn writes_are_rejected_until_full_disks_have_space() {
             .until("every member to report the alarm", async |cluster| {
                 for client in &cluster.clients[..COUNT] {
                     let status = client.status(Duration::from_secs(1)).await.ok()?;
-                    let alarm = status.errors.iter().find(|error| error.contains("NOSPACE"));
-                    alarm?;
+                    if !status.errors.iter().any(|error| error.contains("NOSPACE")) {
+                        return None;
+                    }
                 }
                 Some(())
             })

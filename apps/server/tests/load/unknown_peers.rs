@@ -145,13 +145,13 @@ fn proposals_beyond_queue_limit_are_rejected() {
         cluster
             .replicas
             .start_with(lone_replica, &["--election-timeout=20000"]);
-        others
-            .clone()
-            .for_each(|replica| cluster.replicas.start(replica));
+        for replica in others.clone() {
+            cluster.replicas.start(replica);
+        }
         cluster.wait_for_leader().await;
-        others
-            .clone()
-            .for_each(|replica| cluster.replicas.kill(replica));
+        for replica in others.clone() {
+            cluster.replicas.kill(replica);
+        }
         cluster
             .until(
                 "the remaining replica to lose its leader",
@@ -177,20 +177,20 @@ fn proposals_beyond_queue_limit_are_rejected() {
                 (key, KvClient::new(channel).put(request).await)
             });
         }
-        let first = puts
+        let (first_key, first_response) = puts
             .join_next()
             .await
             .expect("puts should be pending")
             .expect("task should not panic");
-        let rejected = first
-            .1
-            .expect_err("put should be rejected without a leader");
+        let rejected = first_response.expect_err("put should be rejected without a leader");
         assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
         assert_eq!(rejected.message(), "etcdserver: too many requests");
-        others.for_each(|replica| cluster.replicas.start(replica));
+        for replica in others {
+            cluster.replicas.start(replica);
+        }
         // Every write completes, even if the leader that appended it to the log is then replaced.
         let mut done = Vec::new();
-        let mut rejected = vec![first.0];
+        let mut rejected = vec![first_key];
         let started_at = Instant::now();
         while let Some(put) = puts.join_next().await {
             let (key, response) = put.expect("task should not panic");

@@ -509,7 +509,9 @@ fn deletions_fall_back_to_an_older_snapshot() {
             .unwrap()
             .map(|entry| entry.unwrap().path());
         // The file name of an unfinished upload contains a `#`.
-        Vec::from_iter(paths.filter(|path| !path.to_string_lossy().contains('#')))
+        paths
+            .filter(|path| !path.to_string_lossy().contains('#'))
+            .collect::<Vec<_>>()
     };
     until("a second snapshot", || {
         retry(&server.client_url, &["put", "key", "value"]);

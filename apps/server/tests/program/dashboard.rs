@@ -82,7 +82,8 @@ fn late_subscriber_gets_history_and_does_not_delay_shutdown() {
     let mut open = frames(&dashboard, "");
     assert!(open.next().is_some());
     servers[0].stop();
-    open.for_each(drop);
+    // Read until the server ends the stream.
+    for _frame in open {}
     assert!(!servers[0].logged().contains("some requests were aborted"));
 }
 

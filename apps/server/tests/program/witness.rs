@@ -158,12 +158,8 @@ fn witness_identifies_itself_and_redirects_clients() {
     assert_eq!(retry(&both, &["get", "a"]), "a\nb\n");
 
     let rows = retry(full, &["member", "list"]);
-    for (n, row) in rows
-        .lines()
-        .map(|row| row.split(", "))
-        .map(Vec::from_iter)
-        .enumerate()
-    {
+    for (n, line) in rows.lines().enumerate() {
+        let row: Vec<&str> = line.split(", ").collect();
         let is_witness = row[2] == "m2";
         assert_eq!(row[6], is_witness.to_string(), "{n}: {row:?}");
         assert_eq!(row[1], "started", "{row:?}");

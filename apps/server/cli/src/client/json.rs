@@ -68,12 +68,18 @@ pub fn status(responses: &[(String, StatusResponse)]) -> Value {
 }
 
 pub fn health(healthy: &[(String, Duration)]) -> Value {
-    let to_json = |(endpoint, took): &(String, Duration)| json!({"endpoint": endpoint, "health": true, "took": format!("{took:?}")});
+    let to_json = |(endpoint, took): &(String, Duration)| {
+        let took = format!("{took:?}");
+        json!({"endpoint": endpoint, "health": true, "took": took})
+    };
     healthy.iter().map(to_json).collect()
 }
 
 pub fn hashes(responses: &[(String, HashKvResponse)]) -> Value {
-    let to_json = |(endpoint, hash): &(String, HashKvResponse)| json!({"Endpoint": endpoint, "HashKV": response("HashKVResponse", hash)});
+    let to_json = |(endpoint, hash): &(String, HashKvResponse)| {
+        let hash = response("HashKVResponse", hash);
+        json!({"Endpoint": endpoint, "HashKV": hash})
+    };
     responses.iter().map(to_json).collect()
 }
 

@@ -15,14 +15,14 @@ use super::{
 macro_rules! send_request {
     ($endpoints:expr, $kind:expr, $client:ident.$method:ident($request:expr)) => {{
         let request = $request;
-        let call = |channel: $crate::client::credentials::AuthenticatedChannel| {
+        let send = |channel: $crate::client::credentials::AuthenticatedChannel| {
             let request = $crate::client::endpoints::clone_request(&request);
             async move {
                 let response = $client::new(channel).$method(request).await;
                 response.map(tonic::Response::into_inner)
             }
         };
-        $endpoints.first($kind, call).await
+        $endpoints.first($kind, send).await
     }};
 }
 pub(super) use send_request;
@@ -32,16 +32,8 @@ pub async fn put(
     request: PutRequest,
     printer: &mut Printer,
 ) -> Result<(), ClientError> {
-    let send_request = |channel| {
-        let request = clone_request(&request);
-        async move {
-            KvClient::new(channel)
-                .put(request)
-                .await
-                .map(Response::into_inner)
-        }
-    };
-    printer.put(&endpoints.first(Kind::Write, send_request).await?)
+    let response = send_request!(endpoints, Kind::Write, KvClient.put(request))?;
+    printer.put(&response)
 }
 
 pub async fn get(

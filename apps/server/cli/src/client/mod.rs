@@ -187,7 +187,8 @@ pub fn print_range(
     response: &RangeResponse,
 ) -> Result<(), ClientError> {
     let mut printer = Printer::new(connection.write_out, connection.hex);
-    (printer.value_only, printer.count_only) = (args.print_value_only, args.count_only);
+    printer.value_only = args.print_value_only;
+    printer.count_only = args.count_only;
     printer.get(response)
 }
 

@@ -245,8 +245,10 @@ impl Session<'_> {
             if !response.created {
                 self.printer.watch(&response)?;
             }
-            for event in response.events.iter().filter(|_| !watch.command.is_empty()) {
-                run(&watch.command, revision, event).await?;
+            if !watch.command.is_empty() {
+                for event in &response.events {
+                    run(&watch.command, revision, event).await?;
+                }
             }
         }
         Ok(())
@@ -339,10 +341,7 @@ async fn run(command: &[OsString], revision: i64, event: &Event) -> Result<(), C
 
 /// Returns the name of an event's type.
 pub fn event_type(event: &Event) -> &'static str {
-    match event.r#type {
-        0 => "PUT",
-        _ => "DELETE",
-    }
+    event.r#type().as_str_name()
 }
 
 /// Quotes and escapes bytes in the same way as Go.

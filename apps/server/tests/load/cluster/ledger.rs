@@ -129,8 +129,10 @@ fn difference(one: &[KeyValue], other: &[KeyValue]) -> BTreeSet<String> {
     let one = map(one);
     let other = map(other);
     let keys: BTreeSet<&String> = one.keys().chain(other.keys()).collect();
-    let differ = |key: &&&String| one.get(**key) != other.get(**key);
-    keys.iter().filter(differ).map(|&key| key.clone()).collect()
+    keys.into_iter()
+        .filter(|&key| one.get(key) != other.get(key))
+        .cloned()
+        .collect()
 }
 
 fn text(key: &[u8]) -> String {
@@ -184,7 +186,8 @@ mod tests {
         changed.value = value_of("b").into();
         assert_eq!(keys(&check(vec![changed]).lost), "a");
         let mut duplicate = kv("b", 3);
-        (duplicate.mod_revision, duplicate.version) = (4, 2);
+        duplicate.mod_revision = 4;
+        duplicate.version = 2;
         assert_eq!(keys(&check(vec![kv("a", 2), duplicate]).duplicated), "b");
         assert_eq!(keys(&check(vec![kv("a", 2), kv("c", 3)]).unwanted), "c");
         assert_eq!(keys(&check(vec![kv("a", 2), kv("d", 3)]).unexpected), "d");

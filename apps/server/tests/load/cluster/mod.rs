@@ -120,7 +120,9 @@ impl TestCluster {
             }
             let first = (statuses[0].leader, statuses[0].raft_term);
             let same = |status: &StatusResponse| (status.leader, status.raft_term) == first;
-            statuses.iter().all(same).then_some(())?;
+            if !statuses.iter().all(same) {
+                return None;
+            }
             for (replica, client) in cluster.clients.iter().enumerate() {
                 let status = client.status(STATUS_TIMEOUT).await;
                 if status.is_ok_and(|status| own_id(&status) == first.0) {

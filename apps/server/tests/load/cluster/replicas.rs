@@ -149,7 +149,9 @@ impl Replicas {
             data_dir: &self.data_dir(replica),
         };
         let mut args = member.after(&["serve", "--exit-with-stdin", "--name", &name(replica)]);
-        args.extend((replica >= COUNT).then(|| "--initial-cluster-state=existing".to_owned()));
+        if replica >= COUNT {
+            args.push("--initial-cluster-state=existing".to_owned());
+        }
         args.extend_from_slice(&self.flags);
         args
     }

@@ -235,9 +235,8 @@ impl Printer {
     }
 
     pub fn timing(&mut self, response: &TimingResponse) -> Result<(), ClientError> {
-        let header = |nanos: u64| Duration::from_nanos(nanos);
-        let heartbeat = header(response.heartbeat_ns);
-        let election = header(response.election_ns);
+        let heartbeat = Duration::from_nanos(response.heartbeat_ns);
+        let election = Duration::from_nanos(response.election_ns);
         let scope = if response.agreed {
             "all replicas"
         } else {
@@ -311,10 +310,9 @@ impl Printer {
         let mut titles = titles.to_vec();
         if is_witness.contains(&true) {
             titles.push("IS WITNESS");
-            let cells = is_witness.iter().map(bool::to_string);
-            rows.iter_mut()
-                .zip(cells)
-                .for_each(|(row, cell)| row.push(cell));
+            for (row, is_witness) in rows.iter_mut().zip(is_witness) {
+                row.push(is_witness.to_string());
+            }
         }
         match self.format {
             OutputFormat::Simple => {
@@ -371,8 +369,9 @@ impl Printer {
     fn simple_watch(&mut self, response: &WatchResponse) -> io::Result<()> {
         for event in &response.events {
             writeln!(self.out, "{}", event_type(event))?;
-            let kvs = event.prev_kv.iter().chain(&event.kv);
-            kvs.into_iter().try_for_each(|kv| self.key_value(kv))?;
+            for kv in event.prev_kv.iter().chain(&event.kv) {
+                self.key_value(kv)?;
+            }
         }
         Ok(())
     }
@@ -496,7 +495,13 @@ mod tests {
             vec!["a".to_owned(), "10".to_owned()],
             vec!["long".to_owned(), "7".to_owned()],
         ];
-        let expected = "+------+----+\n| NAME | N  |\n+------+----+\n|    a | 10 |\n| long |  7 |\n+------+----+\n";
+        let expected = "\
+            +------+----+\n\
+            | NAME | N  |\n\
+            +------+----+\n\
+            |    a | 10 |\n\
+            | long |  7 |\n\
+            +------+----+\n";
         assert_eq!(table(&["NAME", "N"], &rows), expected);
     }
 }
