@@ -82,7 +82,7 @@ impl Cluster {
         let mut command = self.command(&["serve", "--archive-url=archive"]);
         command.args(["--archive-max-lag", self.max_lag]);
         command.arg(format!("--listen-admin={}", self.admin_address(id)));
-        Process::serve(command.args(self.member(id)).args(flags))
+        Process::serve(command.args(self.member_flags(id)).args(flags))
     }
 
     /// Starts one replica that keeps its data in `data_dir` and does not use the archive.
@@ -203,7 +203,7 @@ impl Cluster {
 
     /// Runs a subcommand with the flags of one replica.
     pub fn run_for(&self, id: u64, args: &[&str]) -> Result<String, String> {
-        outcome(self.command(args).args(self.member(id)))
+        run_to_completion(self.command(args).args(self.member_flags(id)))
     }
 
     /// Runs a subcommand in the test's directory. Returns stdout on success, and stderr on failure.
@@ -212,7 +212,7 @@ impl Cluster {
         let is_unsent = |error: &str| {
             error.contains("cannot reach a replica") && error.contains("deadline has elapsed")
         };
-        eventually(|| match outcome(&mut self.command(args)) {
+        eventually(|| match run_to_completion(&mut self.command(args)) {
             Err(error) if is_unsent(&error) => Err(error),
             result => Ok(result),
         })
@@ -240,13 +240,13 @@ impl Cluster {
         command
     }
 
-    fn member(&self, id: u64) -> [String; 3] {
+    fn member_flags(&self, id: u64) -> [String; 3] {
         let members = self.members.clone();
         [format!("--id={id}"), members, format!("--data-dir={id}")]
     }
 }
 
-fn outcome(command: &mut Command) -> Result<String, String> {
+fn run_to_completion(command: &mut Command) -> Result<String, String> {
     let output = command.output().expect("process should start");
     let text = |bytes| String::from_utf8(bytes).expect("output should be UTF-8");
     if output.status.success() {

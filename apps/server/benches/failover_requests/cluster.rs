@@ -94,16 +94,16 @@ impl FaultyCluster {
         let started_at = Instant::now();
         let election = poll("a new leader", POLL_INTERVAL, async || {
             for client in &remaining {
-                if names_successor(&status(client).await, id(&old)) {
+                if reports_successor(&status(client).await, id(&old)) {
                     return Some(started_at.elapsed());
                 }
             }
             None
         });
-        tokio::join!(self.begin_fault(leader, successor), election).1
+        tokio::join!(self.inject_fault(leader, successor), election).1
     }
 
-    async fn begin_fault(&self, leader: usize, successor: u64) {
+    async fn inject_fault(&self, leader: usize, successor: u64) {
         match self.fault {
             Fault::Killed => self.cluster.servers[leader].kill(),
             Fault::Paused => self.cluster.servers[leader].pause(),
@@ -125,7 +125,7 @@ impl FaultyCluster {
             Fault::Partitioned => {
                 let isolated = status(&self.cluster.clients[member]).await;
                 assert!(
-                    !names_successor(&isolated, id(&isolated)),
+                    !reports_successor(&isolated, id(&isolated)),
                     "traffic leaked through the partition"
                 );
                 self.relays.partition(None);
@@ -147,6 +147,6 @@ fn id(status: &StatusResponse) -> u64 {
     header.expect("response should have a header").member_id
 }
 
-fn names_successor(status: &StatusResponse, old_leader: u64) -> bool {
+fn reports_successor(status: &StatusResponse, old_leader: u64) -> bool {
     status.leader != 0 && status.leader != old_leader
 }

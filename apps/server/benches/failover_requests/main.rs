@@ -38,7 +38,7 @@ async fn main() -> ExitCode {
     for fault in Fault::ALL {
         if let Some(ours) = &ours {
             let rounds = measure(ours, fault, &options).await;
-            missed += rounds.iter().filter(|round| !meets_bar(round)).count();
+            missed += rounds.iter().filter(|round| !meets_target(round)).count();
         }
         if let Some(etcd) = &etcd {
             measure(etcd, fault, &options).await;
@@ -51,8 +51,8 @@ async fn main() -> ExitCode {
     ExitCode::from(u8::from(missed > 0))
 }
 
-fn meets_bar(round: &Round) -> bool {
-    round.failed == 0 && round.wrong_keys == 0 && round.longest < round.election + LATENCY_SLACK
+fn meets_target(round: &Round) -> bool {
+    round.failed == 0 && round.wrong_keys == 0 && round.max_latency < round.election + LATENCY_SLACK
 }
 
 /// Runs all rounds for one fault on a new cluster, and prints their table row.
@@ -95,9 +95,9 @@ fn cells(rounds: &[Round]) -> String {
     format!(
         "{} | {} | {} | {} | {} | {versions}",
         rounds.len(),
-        sum(|round| round.calls),
+        sum(|round| round.requests),
         sum(|round| round.failed),
         millis(|round| round.election),
-        millis(|round| round.longest),
+        millis(|round| round.max_latency),
     )
 }

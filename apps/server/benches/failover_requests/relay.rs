@@ -62,15 +62,15 @@ struct Relay {
 }
 
 impl Relay {
-    async fn serve(self, mut near: TcpStream) -> io::Result<()> {
-        let ports = (near.peer_addr()?.port(), near.local_addr()?.port());
+    async fn serve(self, mut incoming: TcpStream) -> io::Result<()> {
+        let ports = (incoming.peer_addr()?.port(), incoming.local_addr()?.port());
         let dialer = spawn_blocking(move || owner(ports, self.pids)).await?;
         let dialer = dialer.ok_or(io::ErrorKind::NotConnected)?;
-        self.connected_to(dialer).await?;
+        self.wait_until_open(dialer).await?;
         let mut upstream = TcpStream::connect(self.addresses.peer).await?;
-        near.set_nodelay(true)?;
+        incoming.set_nodelay(true)?;
         upstream.set_nodelay(true)?;
-        let (from_dialer, to_dialer) = near.split();
+        let (from_dialer, to_dialer) = incoming.split();
         let (from_acceptor, to_acceptor) = upstream.split();
         tokio::select! {
             ended = self.forward(dialer, from_dialer, to_acceptor) => ended,
@@ -89,7 +89,7 @@ impl Relay {
         let mut buffer = vec![0; 16 << 10];
         loop {
             let read = from.read(&mut buffer).await;
-            self.connected_to(dialer).await?;
+            self.wait_until_open(dialer).await?;
             match read? {
                 0 => return Ok(()),
                 bytes => to.write_all(&buffer[..bytes]).await?,
@@ -98,7 +98,7 @@ impl Relay {
     }
 
     /// Waits until neither the dialer nor the acceptor is partitioned.
-    async fn connected_to(&self, dialer: u32) -> io::Result<()> {
+    async fn wait_until_open(&self, dialer: u32) -> io::Result<()> {
         let is_open =
             |process: &Option<u32>| *process != Some(dialer) && *process != Some(self.acceptor);
         let mut partitioned = self.partitioned.clone();

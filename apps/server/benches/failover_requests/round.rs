@@ -25,12 +25,12 @@ pub struct Load {
 /// The results of a round.
 #[derive(Debug, Default)]
 pub struct Round {
-    pub calls: u64,
+    pub requests: u64,
     pub failed: u64,
     /// The time from the fault until a surviving member reports the new leader.
     pub election: Duration,
     /// The maximum request latency, including failed requests.
-    pub longest: Duration,
+    pub max_latency: Duration,
     pub failed_but_applied: u64,
     /// The number of keys whose version is lower than the number of acknowledged puts, or higher
     /// than the number of puts that may have been applied.
@@ -44,7 +44,7 @@ struct RequestStats {
     acknowledged: u64,
     rejected: u64,
     unknown: u64,
-    longest: Duration,
+    max_latency: Duration,
 }
 
 /// The state shared by a round's clients.
@@ -84,9 +84,9 @@ pub async fn run(cluster: &mut FaultyCluster, load: Load, prefix: &str) -> Round
     };
     let found = remaining[0].get_all(prefix, None).await;
     let (_, keys) = found.expect("cluster should serve reads");
-    for calls in clients {
-        let key = keys.iter().find(|key| key.key == calls.key);
-        round.add(&calls, key.map_or(0, |key| key.version.unsigned_abs()));
+    for stats in clients {
+        let key = keys.iter().find(|key| key.key == stats.key);
+        round.add(&stats, key.map_or(0, |key| key.version.unsigned_abs()));
     }
     round
 }
@@ -99,16 +99,16 @@ async fn write(
     pause: Duration,
     progress: Arc<Progress>,
 ) -> RequestStats {
-    let mut calls = RequestStats {
+    let mut stats = RequestStats {
         key,
         ..RequestStats::default()
     };
-    calls.put(&client).await;
+    stats.put(&client).await;
     progress.started.wait().await;
     loop {
         let is_last = progress.is_elected.load(Relaxed);
-        if calls.put(&client).await && is_last {
-            return calls;
+        if stats.put(&client).await && is_last {
+            return stats;
         }
         tokio::time::sleep(pause).await;
     }
@@ -120,7 +120,7 @@ impl RequestStats {
     async fn put(&mut self, client: &Client) -> bool {
         let started_at = Instant::now();
         let outcome = client.put(&self.key, "value", TIMEOUT).await;
-        self.longest = self.longest.max(started_at.elapsed());
+        self.max_latency = self.max_latency.max(started_at.elapsed());
         match outcome {
             Outcome::Acknowledged { .. } => self.acknowledged += 1,
             Outcome::Rejected | Outcome::Unsent => self.rejected += 1,
@@ -131,13 +131,13 @@ impl RequestStats {
 }
 
 impl Round {
-    fn add(&mut self, calls: &RequestStats, version: u64) {
-        let failed = calls.rejected + calls.unknown;
-        self.calls += calls.acknowledged + failed;
+    fn add(&mut self, stats: &RequestStats, version: u64) {
+        let failed = stats.rejected + stats.unknown;
+        self.requests += stats.acknowledged + failed;
         self.failed += failed;
-        self.longest = self.longest.max(calls.longest);
-        match version.checked_sub(calls.acknowledged) {
-            Some(more) if more <= calls.unknown => self.failed_but_applied += more,
+        self.max_latency = self.max_latency.max(stats.max_latency);
+        match version.checked_sub(stats.acknowledged) {
+            Some(more) if more <= stats.unknown => self.failed_but_applied += more,
             _ => self.wrong_keys += 1,
         }
     }

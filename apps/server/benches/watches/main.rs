@@ -26,7 +26,7 @@ use target::Target;
 const CONNECTIONS: usize = 16;
 const VALUE_BYTES: usize = 100;
 /// The idle time before memory is measured, so that the server can free temporary allocations.
-const REST: Duration = Duration::from_secs(10);
+const IDLE_TIME: Duration = Duration::from_secs(10);
 
 /// The latency from a write until a watcher receives it, in milliseconds.
 struct Delays {
@@ -142,6 +142,6 @@ async fn open(
 async fn memory(target: &Target, keys: usize, watches: usize) -> f64 {
     common::populate(target.member, keys, |_| vec![b'v'; VALUE_BYTES]).await;
     let _watches = open(target, watches, |number| (key(number), String::new())).await;
-    tokio::time::sleep(REST).await;
+    tokio::time::sleep(IDLE_TIME).await;
     target.memory_mib()
 }

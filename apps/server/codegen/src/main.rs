@@ -21,7 +21,7 @@ const API_PROTOS: [&str; 5] = [
 ];
 
 fn main() -> ExitCode {
-    let only_checks = env::args().any(|argument| argument == "--check");
+    let is_check = env::args().any(|argument| argument == "--check");
     env::set_current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
         .expect("the server's directory should exist");
     for (committed, generate) in [
@@ -31,11 +31,11 @@ fn main() -> ExitCode {
         let committed = Path::new(committed);
         let out_dir = tempfile::tempdir().expect("temp dir should be writable");
         generate(out_dir.path());
-        let generated = files(out_dir.path());
-        if files(committed) == generated {
+        let generated = read_files(out_dir.path());
+        if read_files(committed) == generated {
             continue;
         }
-        if only_checks {
+        if is_check {
             eprintln!(
                 "{} is out of date; run `cargo codegen`",
                 committed.display()
@@ -98,7 +98,7 @@ fn generate_commands(into: &Path) {
         .expect("code generation should succeed");
 }
 
-fn files(dir: &Path) -> BTreeMap<OsString, String> {
+fn read_files(dir: &Path) -> BTreeMap<OsString, String> {
     let files = fs::read_dir(dir).expect("path should exist");
     let files = files.map(|file| {
         let file = file.expect("directory should be readable");

@@ -312,7 +312,7 @@ fn address(number: usize, client: u16, network: &mut Network) -> Address {
     Address {
         name: format!("s{number}"),
         client,
-        public: network.lead(private).expect("proxy should start"),
+        public: network.start_proxy(private).expect("proxy should start"),
         private,
     }
 }

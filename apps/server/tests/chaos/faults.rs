@@ -91,8 +91,8 @@ impl Fault {
             Self::Split => {
                 let (minority, majority) = slots.split_at(rng.usize(1..=2));
                 let state = random_failure(rng);
-                close(cluster, minority, majority, state);
-                close(cluster, majority, minority, state);
+                set_link_state(cluster, minority, majority, state);
+                set_link_state(cluster, majority, minority, state);
                 format!(
                     "{} partitioned from {}: {state:?}",
                     names(cluster, minority),
@@ -101,21 +101,21 @@ impl Fault {
             }
             Self::Isolate => {
                 let state = random_failure(rng);
-                close(cluster, &[target], &rest, state);
-                close(cluster, &rest, &[target], state);
+                set_link_state(cluster, &[target], &rest, state);
+                set_link_state(cluster, &rest, &[target], state);
                 format!("{} isolated: {state:?}", cluster.name(target))
             }
             Self::OneWay => one_way(cluster, target, &rest, rng),
             Self::Bridge => {
-                let one_side = &slots[1..3];
+                let left = &slots[1..3];
                 let right = &slots[3..];
                 let state = random_failure(rng);
-                close(cluster, one_side, right, state);
-                close(cluster, right, one_side, state);
-                let one_side = names(cluster, one_side);
+                set_link_state(cluster, left, right, state);
+                set_link_state(cluster, right, left, state);
+                let left = names(cluster, left);
                 let right = names(cluster, right);
                 format!(
-                    "only {} reaches both {one_side} and {right}: {state:?}",
+                    "only {} reaches both {left} and {right}: {state:?}",
                     cluster.name(one)
                 )
             }
@@ -177,7 +177,7 @@ fn random_failure(rng: &mut Rng) -> LinkState {
         .unwrap()
 }
 
-fn close(cluster: &Cluster, from: &[usize], to: &[usize], state: LinkState) {
+fn set_link_state(cluster: &Cluster, from: &[usize], to: &[usize], state: LinkState) {
     cluster.change_links(from, to, |link| link.state = state);
 }
 
@@ -210,25 +210,25 @@ fn pause(cluster: &mut Cluster, slots: &[usize]) -> String {
 fn one_way(cluster: &Cluster, one: usize, rest: &[usize], rng: &mut Rng) -> String {
     let name = cluster.name(one);
     if rng.bool() {
-        close(cluster, &[one], rest, LinkState::Stalled);
+        set_link_state(cluster, &[one], rest, LinkState::Stalled);
         format!("{name} can receive but not send")
     } else {
-        close(cluster, rest, &[one], LinkState::Stalled);
+        set_link_state(cluster, rest, &[one], LinkState::Stalled);
         format!("{name} can send but not receive")
     }
 }
 
 fn fail_random_links(cluster: &Cluster, rng: &mut Rng) -> String {
-    let mut closed = Vec::new();
+    let mut stalled = Vec::new();
     for from in ALL_SLOTS {
         for to in ALL_SLOTS.into_iter().filter(|to| *to != from) {
             if rng.f64() < 0.3 {
-                close(cluster, &[from], &[to], LinkState::Stalled);
-                closed.push(format!("{}->{}", cluster.name(from), cluster.name(to)));
+                set_link_state(cluster, &[from], &[to], LinkState::Stalled);
+                stalled.push(format!("{}->{}", cluster.name(from), cluster.name(to)));
             }
         }
     }
-    format!("held: {}", closed.join(" "))
+    format!("held: {}", stalled.join(" "))
 }
 
 fn fill(cluster: &mut Cluster) -> String {

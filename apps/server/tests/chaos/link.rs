@@ -119,8 +119,8 @@ impl Flow {
             return Err(io::ErrorKind::ConnectionReset.into());
         }
         if !chunk.is_empty() && self.rng.u64(..1000) < link.flipped_permille {
-            let slot = self.rng.usize(..chunk.len());
-            chunk[slot] ^= 1 << self.rng.u64(..8);
+            let index = self.rng.usize(..chunk.len());
+            chunk[index] ^= 1 << self.rng.u64(..8);
         }
         let mut delay_ms = self.rng.u64(link.delay_ms.0..=link.delay_ms.1);
         if self.rng.u64(..1000) < link.lost_permille {

@@ -42,7 +42,7 @@ impl Network {
     }
 
     /// Starts a proxy for port `private` and returns the port on which it listens.
-    pub fn lead(&mut self, private: u16) -> io::Result<u16> {
+    pub fn start_proxy(&mut self, private: u16) -> io::Result<u16> {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port should be free");
         let public = listener.local_addr()?.port();
         listener.set_nonblocking(true)?;
@@ -108,20 +108,20 @@ async fn relay(
     }
     let outbound = LinkWatch::new(from, to, links.clone());
     let inbound = LinkWatch::new(to, from, links);
-    let (dialer_greeting, to_dialer) = dialer.into_split();
-    let (acceptor_greeting, to_acceptor) = acceptor.into_split();
+    let (from_dialer, to_dialer) = dialer.into_split();
+    let (from_acceptor, to_acceptor) = acceptor.into_split();
     let requests = Flow::new(outbound.clone(), rng.fork());
     let responses = Flow::new(inbound.clone(), rng.fork());
     let sending = forward(
         greeting,
-        dialer_greeting,
+        from_dialer,
         requests,
         to_acceptor,
         outbound.clone(),
     );
     let receiving = forward(
         Vec::new(),
-        acceptor_greeting,
+        from_acceptor,
         responses,
         to_dialer,
         inbound.clone(),
@@ -179,8 +179,8 @@ struct Servers {
 }
 
 impl Servers {
-    /// Returns the server that has sent a greeting. A server welcomes dialers with the same
-    /// endpoint ID, so a new ID is found by greeting all servers.
+    /// Returns the server that has sent `greeting`. A server sends the same endpoint ID when it
+    /// accepts a connection, so an unknown ID is resolved by a handshake with each server.
     async fn identify(&self, greeting: &[u8]) -> io::Result<u16> {
         let endpoint = endpoint_at(greeting, HEAD_BYTES)?;
         let known = self.endpoints.lock().get(&endpoint).copied();

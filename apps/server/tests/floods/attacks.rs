@@ -64,42 +64,42 @@ pub async fn flood(attack: String, target: Target) {
         "passwords" => {
             let wrong = single(framed(&login("root", "wrong")));
             tokio::join!(
-                target.calls(5000, AUTHENTICATE, "", wrong.clone()),
-                target.calls(500, AUTHENTICATE, "", wrong),
-                send_request(&target.dashboard, 20, "/", WRONG_CREDENTIALS),
+                target.flood_grpc(5000, AUTHENTICATE, "", wrong.clone()),
+                target.flood_grpc(500, AUTHENTICATE, "", wrong),
+                flood_http(&target.dashboard, 20, "/", WRONG_CREDENTIALS),
             );
         }
         "unfinished" => {
             let message = unfinished();
             let parts = || never_ending(message.clone());
             tokio::join!(
-                target.calls(500, AUTHENTICATE, "", parts),
-                target.calls(500, PUT, guest, parts),
+                target.flood_grpc(500, AUTHENTICATE, "", parts),
+                target.flood_grpc(500, PUT, guest, parts),
             );
         }
         "nested" => {
             let txn = single(framed(&nested(42, 2)));
             tokio::join!(
-                target.calls(20, TXN, guest, txn.clone()),
-                target.calls(20, TXN, reader, txn),
+                target.flood_grpc(20, TXN, guest, txn.clone()),
+                target.flood_grpc(20, TXN, reader, txn),
             );
         }
         "walks" => {
             tokio::join!(
-                target.calls(50, TXN, reader, single(framed(&nested(100, 0)))),
-                target.calls(50, TXN, reader, single(framed(&nested(10, 1)))),
+                target.flood_grpc(50, TXN, reader, single(framed(&nested(100, 0)))),
+                target.flood_grpc(50, TXN, reader, single(framed(&nested(10, 1)))),
             );
         }
         "leases" => {
             let grant = single(framed(&LeaseGrantRequest { id: 0, ttl: 3600 }));
             let path = "/etcdserverpb.Lease/LeaseGrant";
-            target.calls(64, path, guest, grant).await;
+            target.flood_grpc(64, path, guest, grant).await;
         }
         "pages" => {
             tokio::join!(
-                send_request(&target.dashboard, 200, "/frames", READER),
-                send_request(&target.metrics, 200, "/metrics", ""),
-                send_request(&target.client, 200, "/metrics", ""),
+                flood_http(&target.dashboard, 200, "/frames", READER),
+                flood_http(&target.metrics, 200, "/metrics", ""),
+                flood_http(&target.client, 200, "/metrics", ""),
             );
         }
         "silence" => {
@@ -116,12 +116,12 @@ pub async fn flood(attack: String, target: Target) {
         "closed-watches" => {
             let requests = watch_and_cancel();
             let parts = || stream::iter(requests.clone());
-            target.calls(64, WATCH, reader, parts).await;
+            target.flood_grpc(64, WATCH, reader, parts).await;
         }
         "small-messages" => {
             let renewal = framed(&LeaseKeepAliveRequest { id: 1 });
             let parts = || stream::repeat(renewal.clone());
-            target.calls(4, KEEP_ALIVE, guest, parts).await;
+            target.flood_grpc(4, KEEP_ALIVE, guest, parts).await;
         }
         _ => {}
     }
@@ -130,7 +130,7 @@ pub async fn flood(attack: String, target: Target) {
 
 impl Target {
     /// Keeps `count` requests in flight on one connection.
-    async fn calls<S>(&self, count: usize, path: &str, token: &str, parts: impl Fn() -> S)
+    async fn flood_grpc<S>(&self, count: usize, path: &str, token: &str, parts: impl Fn() -> S)
     where
         S: stream::Stream<Item = Bytes> + Send + 'static,
     {
@@ -140,7 +140,7 @@ impl Target {
             let response = call(channel.clone(), path, token, parts()).await;
             match (response, path) {
                 // Leave these responses unread.
-                (Ok(_answer), KEEP_ALIVE) => std::future::pending().await,
+                (Ok(_response), KEEP_ALIVE) => std::future::pending().await,
                 (response, _) => count_messages(response?).await,
             }
         };
@@ -154,7 +154,7 @@ impl Target {
 }
 
 /// Requests `path` repeatedly on `count` concurrent connections.
-async fn send_request(address: &str, count: usize, path: &str, user: &str) {
+async fn flood_http(address: &str, count: usize, path: &str, user: &str) {
     let request = format!("GET {path} HTTP/1.0\r\nAuthorization: Basic {user}\r\n\r\n");
     let attempt = async || {
         let mut stream = TcpStream::connect(address).await?;

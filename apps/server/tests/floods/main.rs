@@ -28,8 +28,7 @@ const BASELINE_DURATION: Duration = Duration::from_secs(2);
 /// The delay between rounds of the well-behaved client. Without it, periods of low latency would
 /// contribute most of the samples.
 const PAUSE: Duration = Duration::from_millis(2);
-/// The request timeout.
-const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs the test. The arguments are the duration of each attack in seconds, followed by the names
 /// of the attacks to run (all by default).
@@ -215,9 +214,11 @@ impl WellBehavedClient {
     }
 }
 
-async fn timed<T>(call: impl Future<Output = Result<T, Status>>) -> Result<(T, Duration), Status> {
+async fn timed<T>(
+    request: impl Future<Output = Result<T, Status>>,
+) -> Result<(T, Duration), Status> {
     let started_at = Instant::now();
-    let response = tokio::time::timeout(CALL_TIMEOUT, call).await;
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, request).await;
     let response = response.map_err(|_| Status::deadline_exceeded("request timed out"))?;
     Ok((response?, started_at.elapsed()))
 }

@@ -1,5 +1,5 @@
-//! Requests sent to followers must survive a leader failure. The `survivors` benchmark covers more
-//! faults and measures latency.
+//! Requests sent to followers must survive a leader failure. The `failover_requests` benchmark
+//! covers more faults and measures latency.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};

@@ -212,11 +212,11 @@ fn proposals_beyond_queue_limit_are_rejected() {
         );
         for replica in 0..COUNT {
             for key in &done {
-                let found = found(&mut cluster, replica, key).await;
+                let found = read_key(&mut cluster, replica, key).await;
                 assert!(found.is_some(), "{key} was acknowledged");
             }
             for key in &rejected {
-                let found = found(&mut cluster, replica, key).await;
+                let found = read_key(&mut cluster, replica, key).await;
                 assert!(found.is_none(), "{key} was rejected but exists");
             }
         }
@@ -229,7 +229,7 @@ fn is_definite(status: &Status) -> bool {
     status.code() == Code::ResourceExhausted || known.contains(&status.message())
 }
 
-async fn found(cluster: &mut TestCluster, replica: usize, key: &str) -> Option<KeyValue> {
+async fn read_key(cluster: &mut TestCluster, replica: usize, key: &str) -> Option<KeyValue> {
     let read = async |cluster: &TestCluster| cluster.clients[replica].get(key, TIMEOUT).await.ok();
     cluster.until("a read", read).await
 }

@@ -44,7 +44,7 @@ fn keys(number: usize) -> [String; TXN_KEYS] {
 fn write(clients: &[Client]) -> (JoinHandle<()>, Arc<AtomicI64>) {
     let newest = Arc::new(AtomicI64::new(0));
     let clients = clients[..COUNT].to_vec();
-    let received = Arc::clone(&newest);
+    let acknowledged = Arc::clone(&newest);
     let writing = tokio::spawn(async move {
         for number in 0.. {
             let put = |key: String| RequestOp {
@@ -65,7 +65,7 @@ fn write(clients: &[Client]) -> (JoinHandle<()>, Arc<AtomicI64>) {
                     .into_inner()
                     .header
                     .expect("response should have a header");
-                received.fetch_max(header.revision, Ordering::Relaxed);
+                acknowledged.fetch_max(header.revision, Ordering::Relaxed);
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -88,7 +88,7 @@ async fn write_last(cluster: &mut TestCluster) -> i64 {
     cluster.until("the last write", put).await
 }
 
-fn next(received: &ReceivedEvents) -> i64 {
+fn next_revision(received: &ReceivedEvents) -> i64 {
     received.last_key_value().map_or(1, |(last, _)| *last) + 1
 }
 
@@ -96,14 +96,14 @@ fn next(received: &ReceivedEvents) -> i64 {
 /// Returns whether the event for the last write was received. Each revision must arrive exactly
 /// once and with all of its events.
 async fn listen(client: &Client, received: &mut ReceivedEvents) -> Result<bool, Status> {
-    let first = RequestUnion::CreateRequest(watch(PREFIX, END, next(received)));
+    let first = RequestUnion::CreateRequest(watch(PREFIX, END, next_revision(received)));
     let mut watches = Watches::open_with(client.channel(), first, false).await?;
     for _ in 0..RESPONSES {
         let Some(response) = watches.next_or_end().await? else {
             return Ok(false);
         };
         assert!(!response.canceled, "{response:?}");
-        let next = next(received);
+        let next = next_revision(received);
         for event in response.events {
             let kv = event.kv.expect("event should have a key");
             assert!(
@@ -111,7 +111,7 @@ async fn listen(client: &Client, received: &mut ReceivedEvents) -> Result<bool, 
                 "revision {} was repeated",
                 kv.mod_revision
             );
-            let key = String::from_utf8(kv.key.into()).expect("value should be UTF-8");
+            let key = String::from_utf8(kv.key.into()).expect("key should be UTF-8");
             let is_last = key == LAST_KEY;
             received.entry(kv.mod_revision).or_default().push(key);
             if is_last {
@@ -129,7 +129,7 @@ async fn written(cluster: &mut TestCluster) -> ReceivedEvents {
     let (_, keys) = cluster.until("all keys", send_request).await;
     let mut written = ReceivedEvents::new();
     for kv in keys {
-        let key = String::from_utf8(kv.key.into()).expect("value should be UTF-8");
+        let key = String::from_utf8(kv.key.into()).expect("key should be UTF-8");
         written.entry(kv.mod_revision).or_default().push(key);
     }
     written
@@ -205,7 +205,7 @@ fn watch_across_snapshot_misses_nothing_or_is_canceled() {
             let mut received = written(&mut cluster).await;
             cluster.replicas.kill(lagging);
             let (writing, newest) = write(&cluster.clients);
-            let target = next(&received) + 200;
+            let target = next_revision(&received) + 200;
             let has_more =
                 async |_: &TestCluster| (newest.load(Ordering::Relaxed) >= target).then_some(());
             cluster
@@ -228,7 +228,8 @@ fn watch_across_snapshot_misses_nothing_or_is_canceled() {
             let client = cluster.clients[lagging].clone();
             if is_compacted {
                 let open = async |_: &TestCluster| {
-                    let first = RequestUnion::CreateRequest(watch(PREFIX, END, next(&received)));
+                    let first =
+                        RequestUnion::CreateRequest(watch(PREFIX, END, next_revision(&received)));
                     let opened = Watches::open_with(client.channel(), first, false);
                     opened.await.ok()
                 };

@@ -96,7 +96,7 @@ impl Endpoints {
         for (name, endpoint) in &self.endpoints {
             match self.connect(endpoint).await {
                 Err(error) => failures.push(format!("{name}: {}", root_cause(&error))),
-                Ok(channel) => match self.timed(kind, self.call(channel, &send_request)).await {
+                Ok(channel) => match self.timed(kind, self.send(channel, &send_request)).await {
                     Err(status) if may_fail_over(kind, &status) => {
                         has_response |= !is_transport_error(&status);
                         failures.push(format!("{name}: {}", error_message(&status)));
@@ -128,7 +128,7 @@ impl Endpoints {
     }
 
     /// Authenticates on `channel`, then sends the request.
-    async fn call<T, F>(
+    async fn send<T, F>(
         &self,
         channel: Channel,
         send_request: impl Fn(AuthenticatedChannel) -> F,
@@ -172,7 +172,7 @@ impl Endpoints {
             let result = match self.connect(endpoint).await {
                 Err(error) => Err(root_cause(&error)),
                 Ok(channel) => self
-                    .timed(Kind::Read, self.call(channel, &send_request))
+                    .timed(Kind::Read, self.send(channel, &send_request))
                     .await
                     .map_err(|status| error_message(&status)),
             };

@@ -35,8 +35,8 @@ pub fn header(header: &Option<ResponseHeader>) -> Value {
     header.map_or(Value::Null, |header| response("ResponseHeader", header))
 }
 
-pub fn only_header(from_nanos: &Option<ResponseHeader>) -> Value {
-    json!({"header": header(from_nanos)})
+pub fn only_header(response_header: &Option<ResponseHeader>) -> Value {
+    json!({"header": header(response_header)})
 }
 
 /// Converts a watch response to JSON. Zero values are included, because the Go client uses a

@@ -70,13 +70,13 @@ pub async fn status(endpoints: &Endpoints, printer: &mut Printer) -> Result<(), 
             .await;
         response.map(Response::into_inner)
     };
-    let (responses, outcome) = split(endpoints.each(send_request).await);
+    let (responses, outcome) = partition_results(endpoints.each(send_request).await);
     printer.status(&responses)?;
     outcome
 }
 
 /// Returns the successful responses, and an error that lists the endpoints that failed.
-pub fn split<T>(
+pub fn partition_results<T>(
     results: Vec<(String, Result<T, String>)>,
 ) -> (Vec<(String, T)>, Result<(), ClientError>) {
     let mut responses = Vec::new();

@@ -15,11 +15,13 @@ use super::{ClientError, Endpoints, Kind};
 pub struct Renewal {
     endpoints: Endpoints,
     id: i64,
-    /// The connection used for the last successful renewal.
+    /// The connection used for the last successful renewal. It reconnects by itself, so it is kept
+    /// until another endpoint has renewed the lease.
     channel: Option<AuthenticatedChannel>,
     /// The time of the next renewal.
     renew_at: Instant,
-    /// The estimated time at which the lease expires unless it is renewed.
+    /// The estimated time at which the lease expires unless it is renewed. Before the first
+    /// renewal, this is the time at which the renewal was created.
     expires_at: Instant,
 }
 
@@ -48,7 +50,8 @@ impl Renewal {
     /// that the lease no longer exists.
     ///
     /// # Errors
-    /// Returns an error if no endpoint renews the lease before it expires.
+    /// Returns an error if no endpoint renews the lease before it expires. The first renewal tries
+    /// each endpoint only once, because the lease's TTL is not known yet.
     pub async fn next(&mut self) -> Result<LeaseKeepAliveResponse, ClientError> {
         sleep_until(self.renew_at).await;
         loop {

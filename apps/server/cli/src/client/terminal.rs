@@ -8,7 +8,7 @@ use super::ClientError;
 
 /// Prompts for a password.
 pub fn password() -> Result<String, ClientError> {
-    let _echo_guard = EchoGuard::begin();
+    let _echo_guard = EchoGuard::disable_echo();
     eprint!("Password: ");
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
@@ -20,7 +20,7 @@ struct EchoGuard(Termios);
 
 impl EchoGuard {
     /// Disables echo, or returns `None` if standard input is not a terminal.
-    fn begin() -> Option<Self> {
+    fn disable_echo() -> Option<Self> {
         let original = tcgetattr(io::stdin()).ok()?;
         let mut changed = original.clone();
         changed.local_modes -= LocalModes::ECHO;

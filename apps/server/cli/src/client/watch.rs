@@ -104,7 +104,7 @@ pub async fn watch(
         next_id: 1,
     };
     if args.interactive {
-        session.lines = Some(lines());
+        session.lines = Some(read_lines());
     } else {
         session.add(args)?;
     }
@@ -112,7 +112,7 @@ pub async fn watch(
 }
 
 /// Reads standard input on a detached thread.
-fn lines() -> Receiver<io::Result<String>> {
+fn read_lines() -> Receiver<io::Result<String>> {
     let (lines, receiver) = channel(1);
     std::thread::spawn(move || {
         for line in io::stdin().lines() {
@@ -205,7 +205,7 @@ impl Session<'_> {
     /// Executes an interactive command and returns the request to send, if any.
     fn execute_line(&mut self, line: &str) -> Result<Option<RequestUnion>, ClientError> {
         let bad = |reason: &str| ClientError::Usage(format!("{line:?}: {reason}"));
-        let words = words(line).ok_or_else(|| bad("missing closing quote"))?;
+        let words = split_words(line).ok_or_else(|| bad("missing closing quote"))?;
         match words.first().map(String::as_str) {
             None => Ok(None),
             Some("progress") => Ok(Some(RequestUnion::ProgressRequest(WatchProgressRequest {}))),
@@ -247,7 +247,7 @@ impl Session<'_> {
             }
             if !watch.command.is_empty() {
                 for event in &response.events {
-                    run(&watch.command, revision, event).await?;
+                    run_command(&watch.command, revision, event).await?;
                 }
             }
         }
@@ -315,18 +315,19 @@ async fn next_line(
 }
 
 /// Runs the user's command for an event.
-async fn run(command: &[OsString], revision: i64, event: &Event) -> Result<(), ClientError> {
+async fn run_command(
+    command: &[OsString],
+    revision: i64,
+    event: &Event,
+) -> Result<(), ClientError> {
     let kv = event.kv.clone().unwrap_or_default();
     let mut child = Command::new(&command[0]);
     child
         .args(&command[1..])
         .env("ETCD_WATCH_REVISION", revision.to_string())
-        .env(
-            "ETCD_WATCH_EVENT_TYPE",
-            quoted(event_type(event).as_bytes()),
-        )
-        .env("ETCD_WATCH_KEY", quoted(&kv.key))
-        .env("ETCD_WATCH_VALUE", quoted(&kv.value));
+        .env("ETCD_WATCH_EVENT_TYPE", quote(event_type(event).as_bytes()))
+        .env("ETCD_WATCH_KEY", quote(&kv.key))
+        .env("ETCD_WATCH_VALUE", quote(&kv.value));
     // Run the command on a blocking thread, so that the runtime can keep the connection alive while
     // the command runs.
     let status = tokio::task::spawn_blocking(move || child.status()).await;
@@ -345,7 +346,7 @@ pub fn event_type(event: &Event) -> &'static str {
 }
 
 /// Quotes and escapes bytes in the same way as Go.
-fn quoted(bytes: &[u8]) -> String {
+fn quote(bytes: &[u8]) -> String {
     let mut out = String::from("\"");
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
@@ -365,7 +366,7 @@ fn quoted(bytes: &[u8]) -> String {
 }
 
 /// Splits a line at whitespace outside quotes.
-fn words(line: &str) -> Option<Vec<String>> {
+fn split_words(line: &str) -> Option<Vec<String>> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
     while !rest.is_empty() {
@@ -423,7 +424,7 @@ mod tests {
             (b"a\xff", r#""a\xff""#),
         ];
         for (bytes, expected) in cases {
-            assert_eq!(quoted(bytes), expected);
+            assert_eq!(quote(bytes), expected);
         }
     }
 }

@@ -51,7 +51,7 @@ impl Client {
             peer_ur_ls: vec![format!("http://{peer_address}")],
             is_learner: false,
         };
-        was_added(timed(TIMEOUT, cluster.member_add(request)).await)
+        ignore_existing_member(timed(TIMEOUT, cluster.member_add(request)).await)
     }
 
     /// Adds a witness that has not been started yet.
@@ -64,7 +64,7 @@ impl Client {
             name: name.into(),
             peer_urls: vec![format!("http://{peer_address}")],
         };
-        was_added(timed(TIMEOUT, witnesses.add(request)).await)
+        ignore_existing_member(timed(TIMEOUT, witnesses.add(request)).await)
     }
 
     /// Removes a member.
@@ -111,7 +111,7 @@ impl Client {
     }
 }
 
-fn was_added(response: Result<MemberAddResponse, Status>) -> Result<(), Status> {
+fn ignore_existing_member(response: Result<MemberAddResponse, Status>) -> Result<(), Status> {
     match response {
         Err(status) if status.message() == "etcdserver: Peer URLs already exists" => Ok(()),
         response => response.map(drop),

@@ -118,8 +118,8 @@ impl Client {
         prefix: &str,
         revision: Option<i64>,
     ) -> Result<(i64, Vec<KeyValue>), Status> {
-        let request = all(prefix, revision.unwrap_or(0));
-        self.pages(request).await
+        let request = prefix_request(prefix, revision.unwrap_or(0));
+        self.read_pages(request).await
     }
 
     /// Reads all keys with `prefix` from the replica's local state, which may be stale.
@@ -127,12 +127,12 @@ impl Client {
     /// # Errors
     /// See [`get_all`](Self::get_all).
     pub async fn get_all_local(&self, prefix: &str) -> Result<Vec<KeyValue>, Status> {
-        let mut request = all(prefix, 0);
+        let mut request = prefix_request(prefix, 0);
         request.serializable = true;
-        Ok(self.pages(request).await?.1)
+        Ok(self.read_pages(request).await?.1)
     }
 
-    async fn pages(&self, mut request: RangeRequest) -> Result<(i64, Vec<KeyValue>), Status> {
+    async fn read_pages(&self, mut request: RangeRequest) -> Result<(i64, Vec<KeyValue>), Status> {
         let mut kv = KvClient::new(self.channel.clone());
         let mut found = Vec::new();
         loop {
@@ -181,21 +181,21 @@ fn never_connected(status: &Status) -> bool {
     false
 }
 
-/// Awaits `call` with a timeout and returns the response body.
+/// Awaits `request` with a timeout and returns the response body.
 ///
 /// # Errors
 /// Returns an error if the request is rejected or times out.
 pub async fn timed<T>(
     timeout: Duration,
-    call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+    request: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, Status> {
-    match tokio::time::timeout(timeout, call).await {
+    match tokio::time::timeout(timeout, request).await {
         Ok(response) => response.map(tonic::Response::into_inner),
         Err(_) => Err(Status::deadline_exceeded("request timed out")),
     }
 }
 
-fn all(prefix: &str, revision: i64) -> RangeRequest {
+fn prefix_request(prefix: &str, revision: i64) -> RangeRequest {
     RangeRequest {
         key: Bytes::copy_from_slice(prefix.as_bytes()),
         range_end: prefix_end(prefix),

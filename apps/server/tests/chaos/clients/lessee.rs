@@ -29,7 +29,7 @@ pub async fn hold_leases(mut failover_client: FailoverClient, number: usize) -> 
             let key = format!("lease/{number}/{attempt}");
             if let Some((id, lease)) = acquire(&mut failover_client, key).await {
                 all.push(lease);
-                live(
+                renew_until_expired(
                     &mut failover_client,
                     id,
                     all.last_mut().expect("a lease was just pushed"),
@@ -70,7 +70,7 @@ async fn acquire(failover_client: &mut FailoverClient, key: String) -> Option<(i
 }
 
 /// Renews the lease a few times, and polls its key until it is deleted.
-async fn live(failover_client: &mut FailoverClient, id: i64, lease: &mut Lease) {
+async fn renew_until_expired(failover_client: &mut FailoverClient, id: i64, lease: &mut Lease) {
     let mut renewals = failover_client.rng.u64(..RENEWALS_MAX + 1);
     let mut renew_at = lease.next_renewal(failover_client);
     while lease.absent_at.is_none() {
@@ -92,11 +92,11 @@ async fn renew(failover_client: &mut FailoverClient, id: i64, lease: &mut Lease)
         Ok(0) => lease.absent_at = Some(failover_client.now()),
         Ok(_) => lease.renewed = (sent, failover_client.now()),
         Err(status) => {
-            let was_done = !matches!(
+            let may_have_renewed = !matches!(
                 Outcome::from_error(&status),
                 Outcome::Rejected | Outcome::Unsent
             );
-            lease.has_unknown_renewals |= was_done;
+            lease.has_unknown_renewals |= may_have_renewed;
         }
     }
 }

@@ -102,10 +102,10 @@ impl TestCluster {
         }
     }
 
-    /// Waits until `wait_for_writes` additional writes are acknowledged.
-    pub async fn wait_for_writes(&mut self, writer: &Writer, more: usize) {
+    /// Waits until `count` additional writes are acknowledged.
+    pub async fn wait_for_writes(&mut self, writer: &Writer, count: usize) {
         let total = || writer.acknowledged();
-        let target = total() + more;
+        let target = total() + count;
         self.until("more writes", async |_| (total() >= target).then_some(()))
             .await;
     }

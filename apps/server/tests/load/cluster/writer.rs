@@ -22,7 +22,7 @@ const WRITES_PER_REPLICA: u64 = 50;
 /// The delay between consecutive writes of one writer task, which leaves CPU time for the replicas.
 const PAUSE: Duration = Duration::from_millis(5);
 /// The backoff after a failed write, before trying another replica.
-const AFTER_FAILURE: Duration = Duration::from_millis(10);
+const BACKOFF: Duration = Duration::from_millis(10);
 
 /// Writes continuously until stopped. Each write uses a unique key and is attempted once; failures
 /// are recorded, not retried.
@@ -36,7 +36,7 @@ pub struct Writer {
 struct Shared {
     clients: Vec<Client>,
     /// A bit mask of the clients that are enabled for writes.
-    used: AtomicU64,
+    enabled: AtomicU64,
     prefix: String,
     /// The initial write timeout, which doubles after each write that times out.
     timeout: Duration,
@@ -63,7 +63,7 @@ impl Writer {
     pub fn start(clients: &[Client], prefix: &str, lanes: usize, timeout: Duration) -> Self {
         let shared = Arc::new(Shared {
             clients: clients.to_vec(),
-            used: AtomicU64::new((1 << COUNT) - 1),
+            enabled: AtomicU64::new((1 << COUNT) - 1),
             prefix: prefix.into(),
             timeout,
             next: AtomicU64::new(0),
@@ -77,12 +77,12 @@ impl Writer {
     }
 
     /// Enables or disables writes through a replica.
-    pub fn set_enabled(&self, replica: usize, used: bool) {
+    pub fn set_enabled(&self, replica: usize, is_enabled: bool) {
         let bit = 1 << replica;
-        if used {
-            self.shared.used.fetch_or(bit, Ordering::Relaxed)
+        if is_enabled {
+            self.shared.enabled.fetch_or(bit, Ordering::Relaxed)
         } else {
-            self.shared.used.fetch_and(!bit, Ordering::Relaxed)
+            self.shared.enabled.fetch_and(!bit, Ordering::Relaxed)
         };
     }
 
@@ -117,12 +117,13 @@ impl Writer {
 impl Shared {
     /// Returns the next replica after `at` that is enabled for writes, or `at` if no other replica
     /// is enabled.
-    fn after(&self, at: usize) -> usize {
+    fn next_enabled(&self, at: usize) -> usize {
         let count = self.clients.len();
-        let used = self.used.load(Ordering::Relaxed);
-        let others = (1..count).map(|step| (at + step) % count);
-        let mut used = others.filter(|replica| used & (1 << replica) != 0);
-        used.next().unwrap_or(at)
+        let enabled = self.enabled.load(Ordering::Relaxed);
+        let mut others = (1..count).map(|step| (at + step) % count);
+        others
+            .find(|replica| enabled & (1 << replica) != 0)
+            .unwrap_or(at)
     }
 
     fn record(&self, key: String, started_at: Instant, outcome: Outcome) {
@@ -156,7 +157,7 @@ async fn write(shared: Arc<Shared>, mut at: usize) {
             timeout = shared.timeout;
             writes += 1;
             if writes.is_multiple_of(WRITES_PER_REPLICA) {
-                at = shared.after(at);
+                at = shared.next_enabled(at);
             }
             tokio::time::sleep(PAUSE).await;
             continue;
@@ -164,7 +165,7 @@ async fn write(shared: Arc<Shared>, mut at: usize) {
         if let Outcome::Unknown { timed_out: true } = outcome {
             timeout = (timeout * 2).min(TIMEOUT_MAX.max(shared.timeout));
         }
-        at = shared.after(at);
-        tokio::time::sleep(AFTER_FAILURE).await;
+        at = shared.next_enabled(at);
+        tokio::time::sleep(BACKOFF).await;
     }
 }
