@@ -20,33 +20,19 @@ use littleraft_api::etcdserverpb::*;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Response, Status};
 
 use crate::common::Server;
+use crate::common::hostile::{login, with_token};
 use crate::common::timeouts::block_on;
 use crate::common::watches::{Watches, watch};
 use crate::transcript::{CHEAP_PASSWORDS, Transcript, compare};
-
-/// Wraps `message` in a request that carries `token`.
-fn with_token<T>(token: &str, message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    let token = token.parse().expect("value should be valid metadata");
-    request.metadata_mut().insert("token", token);
-    request
-}
 
 fn user(name: &str, password: &str) -> AuthUserAddRequest {
     AuthUserAddRequest {
         name: name.into(),
         password: password.into(),
         ..AuthUserAddRequest::default()
-    }
-}
-
-fn login(name: &str, password: &str) -> AuthenticateRequest {
-    AuthenticateRequest {
-        name: name.into(),
-        password: password.into(),
     }
 }
 

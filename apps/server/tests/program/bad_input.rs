@@ -3,14 +3,13 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
 use littleraft_core::Write;
 use littleraft_launcher::client::Outcome;
-use littleraft_test_support::skipped;
+use littleraft_test_support::{copy_dir, skipped};
 use littleraft_wal::{OfflineWal, Options, RealDisk};
 
 use crate::common::seeded::{FailedStart, SeededServer, WRITES, value};
@@ -21,10 +20,7 @@ use crate::common::{PROGRAM, Server, TIMEOUT, free_url, when_available};
 #[test]
 fn port_in_use_is_reported() {
     let mut server = SeededServer::killed();
-    for (flag, name) in [
-        ("--listen-client-urls", "clients"),
-        ("--listen-peer-urls", "peers"),
-    ] {
+    for flag in ["--listen-client-urls", "--listen-peer-urls"] {
         let address = server.flag(flag).replace("http://", "");
         let listener = TcpListener::bind(&address).expect("port should be free");
         let failure = server.failed_start(&[]);
@@ -32,7 +28,7 @@ fn port_in_use_is_reported() {
             1,
             &["cannot listen on ", &address, " in use", "choose another"],
         );
-        drop((listener, name));
+        drop(listener);
     }
     server.assert_recovers();
 }
@@ -58,7 +54,7 @@ fn read_only_directory_is_reported() {
     };
     let mut server = SeededServer::killed();
     let moved = disk.path.join("data");
-    copy(&server.data(), &moved);
+    copy_dir(&server.data(), &moved);
     disk.remount("ro");
     let failure = server.failed_start(&[("--data-dir", &moved.display().to_string())]);
     let advice = "check its owner and permissions";
@@ -354,19 +350,6 @@ fn assert_log_failure_stops_the_replica(call: &str) {
         "{} of {acknowledged}",
         more.len()
     );
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("directory should be created");
-    for entry in fs::read_dir(from).expect("directory should be readable") {
-        let entry = entry.expect("path should be readable");
-        let target = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).expect("file should be copied");
-        }
-    }
 }
 
 fn position(bytes: &[u8], needle: &[u8]) -> usize {

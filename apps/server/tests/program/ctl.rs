@@ -2,7 +2,7 @@
 
 use std::process::{Command, Output};
 
-use littleraft_test_support::until;
+use littleraft_test_support::{until, until_some};
 
 use crate::common::PROGRAM;
 use crate::common::timeouts::output;
@@ -56,15 +56,13 @@ pub fn retry(endpoints: &str, args: &[&str]) -> String {
 /// Repeats a command that must fail until its error contains `reason`, because an election can
 /// cause other errors. Returns the output of the last attempt.
 pub fn rejected(endpoints: &str, args: &[&str], reason: &str) -> Output {
-    let mut last = None;
-    until(&format!("{args:?} to fail with {reason:?}"), || {
-        let output = last.insert(ctl_at(endpoints, args));
+    until_some(&format!("{args:?} to fail with {reason:?}"), || {
+        let output = ctl_at(endpoints, args);
         assert!(!output.status.success(), "{args:?}: {output:?}");
         let error = text(&output.stderr);
         eprint!("{error}");
-        error.contains(reason)
-    });
-    last.expect("wait should have set a value")
+        error.contains(reason).then_some(output)
+    })
 }
 
 /// Returns the rows of `member list`.

@@ -9,6 +9,7 @@ use littleraft_test_support::{free_address, skipped, until};
 use tonic::body::Body;
 use tower::Service;
 
+use crate::common::hostile::HTTP_2;
 use crate::common::timeouts::{TEST_TIMEOUT, block_on};
 use crate::common::{Server, TWO_AND_A_WITNESS};
 use crate::ctl::{ctl, retry, text};
@@ -242,8 +243,7 @@ fn stream_and_learner_limits_are_enforced() {
     stream
         .set_read_timeout(Some(TEST_TIMEOUT))
         .expect("timeout should be set");
-    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-    stream.write_all(preface).expect("request should be sent");
+    stream.write_all(HTTP_2).expect("request should be sent");
     let mut head = [0; 9];
     stream
         .read_exact(&mut head)

@@ -22,6 +22,7 @@ use tonic::transport::Channel;
 
 use crate::common::timeouts::block_on;
 use crate::common::{Server, TIMEOUT};
+use crate::ctl::{after, retry};
 use crate::transcript::{Transcript, compare};
 
 fn put(key: &'static str, lease: i64) -> PutRequest {
@@ -298,9 +299,6 @@ fn observer_receives_each_leader() {
 
 #[test]
 fn checkpoint_survives_a_restart_until_the_lease_is_renewed() {
-    use crate::common::Server;
-    use crate::ctl::{after, retry};
-
     let flags = [
         "--feature-gates=LeaseCheckpoint=true",
         "--lease-checkpoint-interval=3",

@@ -1,6 +1,6 @@
 //! Tests the `member` commands (add, remove, promote and update) against a running cluster.
 
-use littleraft_test_support::until;
+use littleraft_test_support::{until, until_some};
 use serde_json::Value;
 
 use crate::common::{SHORT_ELECTION, Server, free_url};
@@ -38,12 +38,7 @@ fn leader(endpoints: &str) -> Option<String> {
 }
 
 fn exit_code(server: &mut Server) -> Option<i32> {
-    let mut status = None;
-    until("the server to exit", || {
-        status = server.exit_status();
-        status.is_some()
-    });
-    status.expect("wait should have set a value").code()
+    until_some("the server to exit", || server.exit_status()).code()
 }
 
 #[test]

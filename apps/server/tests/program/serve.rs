@@ -16,6 +16,7 @@ use littleraft_test_support::{free_address, until, until_some};
 use prost::Message;
 use tonic::Code;
 
+use crate::common::hostile::HTTP_2;
 use crate::common::timeouts::{block_on, output};
 use crate::common::{PROGRAM, Server, free_url, http, temp_dir};
 
@@ -409,9 +410,6 @@ fn http_endpoints_and_unknown_methods_respond() {
     );
 }
 
-/// The HTTP/2 connection preface, followed by an empty SETTINGS frame.
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-
 fn connect_and_send(server: &Server, bytes: &[u8]) -> TcpStream {
     let mut stream =
         TcpStream::connect(server.address()).expect("server should accept connections");
@@ -428,7 +426,7 @@ fn garbage_on_client_port_does_not_affect_other_clients() {
     block_on(server.kv());
     // The header of this HTTP/2 frame declares a length of 16 MB. The server must respond with
     // GOAWAY and FRAME_SIZE_ERROR.
-    let oversized = [PREFACE, b"\xff\xff\xff\0\0\0\0\0\x01"].concat();
+    let oversized = [HTTP_2, b"\xff\xff\xff\0\0\0\0\0\x01"].concat();
     let mut stream = connect_and_send(&server, &oversized);
     let mut response = Vec::new();
     // The connection may end with a reset, since the server did not read everything.
@@ -447,8 +445,8 @@ fn garbage_on_client_port_does_not_affect_other_clients() {
     // a time, interleaved with the writes of a well-behaved client.
     let half_sent = [
         &b"GET /hea"[..],
-        &PREFACE[..20],
-        &oversized[..PREFACE.len() + 4],
+        &HTTP_2[..20],
+        &oversized[..HTTP_2.len() + 4],
     ];
     let connections = half_sent.map(|bytes| connect_and_send(&server, bytes));
     let mut slow = connect_and_send(&server, &[]);
@@ -538,7 +536,7 @@ fn mass_cancellation_does_not_affect_other_requests() {
     let server = Server::single();
     block_on(server.kv());
     let head = head("/etcdserverpb.KV/Put");
-    let mut sent = PREFACE.to_vec();
+    let mut sent = HTTP_2.to_vec();
     sent.extend(frame(HEADERS, END_HEADERS, 1, &head));
     for stream in (3..1_000).step_by(2) {
         sent.extend(frame(HEADERS, END_HEADERS, stream, &head));
@@ -576,7 +574,7 @@ fn unread_responses_are_bounded() {
     };
     let head = head("/etcdserverpb.KV/Range");
     let message = message(&all);
-    let mut sent = PREFACE.to_vec();
+    let mut sent = HTTP_2.to_vec();
     for stream in (1..2 * CALLS).step_by(2) {
         sent.extend(frame(HEADERS, END_HEADERS, stream, &head));
         sent.extend(frame(DATA, END_STREAM, stream, &message));
