@@ -123,10 +123,9 @@ fn status_reports_commit_index_as_raft_index() {
         let mut servers = Server::three();
         put(&servers, 0, "key").await;
         let survivor = leader(&servers).await;
-        let others = servers.iter_mut().enumerate();
-        others
-            .filter(|(number, _)| *number != survivor)
-            .for_each(|(_, server)| server.kill());
+        for offset in [1, 2] {
+            servers[(survivor + offset) % 3].kill();
+        }
         let unconfirmed = put(&servers, survivor, "lonely");
         let confirmed = tokio::time::timeout(Duration::from_secs(1), unconfirmed).await;
         confirmed.expect_err("write should not commit without a quorum");

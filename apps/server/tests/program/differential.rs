@@ -65,7 +65,9 @@ async fn execute(client: &mut KvClient<Channel>, step: Step) -> String {
 
 fn blank(header: &mut Option<ResponseHeader>) {
     if let Some(header) = header {
-        (header.cluster_id, header.member_id, header.raft_term) = (0, 0, 0);
+        header.cluster_id = 0;
+        header.member_id = 0;
+        header.raft_term = 0;
     }
 }
 

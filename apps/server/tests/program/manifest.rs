@@ -2,7 +2,6 @@
 //! mount point are replaced.
 
 use littleraft_test_support::{free_address, until};
-
 use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::common::{Server, temp_dir};

@@ -346,7 +346,8 @@ fn invalid_arguments_are_reported() {
         (
             &["member", "add", "x", "--peer-urls=nonsense"],
             1,
-            "etcdserver: given member URLs are invalid: x nonsense; expected a single URL such as http://10.0.0.4:2380",
+            "etcdserver: given member URLs are invalid: x nonsense; expected a single URL such as \
+             http://10.0.0.4:2380",
         ),
         (
             &["member", "add", "x", "--peer-urls=http://10.0.0.256:1"],
@@ -378,7 +379,8 @@ fn invalid_arguments_are_reported() {
         (
             &["move-leader", "77"],
             1,
-            "etcdserver: bad leader transferee: 77; the target must be a voter that is not a witness",
+            "etcdserver: bad leader transferee: 77; the target must be a voter that is not a \
+             witness",
         ),
         (&["move-leader", "x"], 2, "bad member ID arg \"x\""),
         (&["timing", "set"], 2, "--heartbeat"),
@@ -400,7 +402,8 @@ fn invalid_arguments_are_reported() {
         (
             &["timing", "set", "--heartbeat=100ms"],
             1,
-            "the election timeout 400ms must be at least five times the heartbeat interval 100ms, so that a lost heartbeat does not trigger an election; nothing was changed",
+            "the election timeout 400ms must be at least five times the heartbeat interval \
+             100ms, so that a lost heartbeat does not trigger an election; nothing was changed",
         ),
         (
             &["timing", "set", "--election=1000m"],

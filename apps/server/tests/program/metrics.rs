@@ -183,7 +183,9 @@ fn leader_times_round_trips() {
         line.starts_with("etcd_network_peer_round_trip_time_seconds_count") && !line.ends_with(" 0")
     };
     until("a round trip in the metrics", || {
-        (servers.iter()).any(|server| scrape(server).lines().any(is_counted))
+        servers
+            .iter()
+            .any(|server| scrape(server).lines().any(is_counted))
     });
 }
 

@@ -234,7 +234,9 @@ fn corrupt_store_exits_with_3() {
         .filter(|at| stored[*at..*at + 100] == needle)
         .collect();
     assert!(!offsets.is_empty());
-    offsets.iter().for_each(|at| stored[*at] ^= 1);
+    for at in offsets {
+        stored[at] ^= 1;
+    }
     std::fs::write(&path, stored).expect("file should be writable");
     let args = server.args();
     let args: Vec<&str> = args.iter().map(|arg| &arg[..]).collect();

@@ -102,7 +102,9 @@ fn plain(mut response: WatchResponse) -> WatchResponse {
         .header
         .as_mut()
         .expect("response should have a header");
-    (header.cluster_id, header.member_id, header.raft_term) = (0, 0, 0);
+    header.cluster_id = 0;
+    header.member_id = 0;
+    header.raft_term = 0;
     response
 }
 

@@ -90,7 +90,7 @@ impl Model {
             Kind::DeleteRange(request) => {
                 self.delete(self.keys_in(request.key[0]..request.range_end[0]))
             }
-            Kind::LeaseGrant(request) => self.leases.insert(request.id).then_some(())?,
+            Kind::LeaseGrant(request) => require(self.leases.insert(request.id))?,
             Kind::LeaseRevoke(request) => self.end_lease(request.id)?,
             Kind::ExpireLease(request) => self.end_lease(request.id)?,
             Kind::RaiseRevision(request) => {
@@ -116,7 +116,7 @@ impl Model {
     }
 
     fn put(&mut self, put: PutRequest) -> Option<()> {
-        (put.lease == 0 || self.leases.contains(&put.lease)).then_some(())?;
+        require(put.lease == 0 || self.leases.contains(&put.lease))?;
         self.raised += 1;
         let prev_kv = self.keys.get(&put.key[0]).cloned();
         let kv = KeyValue {
@@ -184,8 +184,9 @@ impl AuthModel {
         let mut is_counted = true;
         match command {
             Kind::EnableAuth(_) => {
-                self.is_root("root").then_some(())?;
-                (self.are_enabled, is_counted) = (true, false);
+                require(self.is_root("root"))?;
+                self.are_enabled = true;
+                is_counted = false;
             }
             Kind::DisableAuth(_) => is_counted = std::mem::take(&mut self.are_enabled),
             Kind::AddUser(request) => add(&mut self.users, request.name)?,
@@ -198,7 +199,7 @@ impl AuthModel {
                 }
             }
             Kind::GrantRole(request) => {
-                (request.role == "root" || self.roles.contains_key(&request.role)).then_some(())?;
+                require(request.role == "root" || self.roles.contains_key(&request.role))?;
                 is_counted = self.users.get_mut(&request.user)?.insert(request.role);
             }
             Kind::RevokeRole(request) => self
@@ -225,5 +226,12 @@ impl AuthModel {
 }
 
 fn add<T: Default>(all: &mut BTreeMap<String, T>, name: String) -> Option<()> {
-    (!all.contains_key(&name)).then(|| drop(all.insert(name, T::default())))
+    require(!all.contains_key(&name))?;
+    all.insert(name, T::default());
+    Some(())
+}
+
+/// Returns `None`, which marks the command as invalid, unless `condition` holds.
+fn require(condition: bool) -> Option<()> {
+    condition.then_some(())
 }

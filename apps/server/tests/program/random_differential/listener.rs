@@ -201,9 +201,9 @@ impl Listener {
             )
         });
         let received = received.collect();
-        self.received
-            .iter_mut()
-            .for_each(|watch| watch.new_events.clear());
+        for watch in &mut self.received {
+            watch.new_events.clear();
+        }
         received
     }
 }

@@ -15,11 +15,12 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use fastrand::Rng;
+use littleraft_test_support::skipped;
+
 use crate::common::Server;
 use crate::common::timeouts;
-use fastrand::Rng;
 use generate::Generator;
-use littleraft_test_support::skipped;
 use shrink::{shrink, simplify};
 use side::Side;
 use step::Step;
@@ -142,7 +143,8 @@ fn describe(etcd: &Path, seed: u64, mut difference: Difference) -> String {
         actual,
     } = difference;
     let only = |lines: &[String], others: &[String]| {
-        let only: Vec<&str> = { lines.iter() }
+        let only: Vec<&str> = lines
+            .iter()
             .filter(|line| !others.contains(line))
             .map(|line| &line[..])
             .collect();

@@ -2,8 +2,7 @@
 
 /// Removes as many steps as possible while `fails` still returns `true`. It first tries to remove
 /// long runs of steps, and finally single steps.
-pub fn shrink<T: Clone>(scenario: Vec<T>, mut fails: impl FnMut(&[T]) -> bool) -> Vec<T> {
-    let mut scenario = scenario;
+pub fn shrink<T: Clone>(mut scenario: Vec<T>, mut fails: impl FnMut(&[T]) -> bool) -> Vec<T> {
     let mut length = scenario.len().div_ceil(2);
     loop {
         let mut from = 0;
