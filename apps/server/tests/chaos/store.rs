@@ -79,7 +79,7 @@ impl Store {
                 swapped.await.map(Some)
             }
         };
-        response.map_or_else(|status| failed(&status), StoreResponse::Applied)
+        response.map_or_else(|status| classify_error(&status), StoreResponse::Applied)
     }
 
     /// Reads the local state of this server, which may be stale.
@@ -136,7 +136,7 @@ impl Store {
     }
 }
 
-fn failed(status: &Status) -> StoreResponse {
+fn classify_error(status: &Status) -> StoreResponse {
     match Outcome::from_error(status) {
         Outcome::Rejected | Outcome::Unsent => StoreResponse::NotApplied,
         _ => StoreResponse::Unknown,

@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::accounts::{Accounts, ROOT};
-use crate::backup::{identity, logged, remove_data};
+use crate::backup::{identity, remove_data, run_command};
 use crate::common::{PROGRAM, Server, http, temp_dir};
 use crate::ctl::{after, retry, revision};
 use crate::dashboard::frames;
@@ -51,13 +51,13 @@ impl Archive {
 
     /// Runs a subcommand of `archive`, and returns its output or its error.
     fn inspect(&self, args: &[&str]) -> Result<String, String> {
-        outcome(&[&["archive"], args, &self.flags()[..4]].concat())
+        try_command(&[&["archive"], args, &self.flags()[..4]].concat())
     }
 
     fn restore(&self, server: &Server, point_in_time: &[&str]) -> Result<String, String> {
         let identity = identity(server);
         let identity: Vec<&str> = identity.iter().map(String::as_str).collect();
-        outcome(
+        try_command(
             &[
                 &["snapshot", "restore", &self.url],
                 &self.flags()[2..4],
@@ -73,18 +73,18 @@ impl Archive {
         retry(endpoints, &["put", "key", value]);
         until(value, || {
             let list = self.inspect(&["list"]).unwrap_or_default();
-            let history = list
+            let timeline = list
                 .lines()
                 .filter_map(|line| line.strip_prefix("timeline "))
                 .next_back();
             let get = |id: &str| self.inspect(&["get", "key", "--from-timeline", &id[..16]]);
-            history.map(get) == Some(Ok(format!("key\n{value}\n")))
+            timeline.map(get) == Some(Ok(format!("key\n{value}\n")))
         });
     }
 }
 
-fn outcome(args: &[&str]) -> Result<String, String> {
-    match logged(args) {
+fn try_command(args: &[&str]) -> Result<String, String> {
+    match run_command(args) {
         (Some(0), out, _) => Ok(out),
         (_, _, error) => Err(error),
     }
@@ -176,7 +176,7 @@ fn restore_undoes_accidental_deletion_of_all_keys() {
         "--dry-run",
     ];
     let report =
-        outcome(&[&dry_run, &archive.flags()[2..4]].concat()).expect("dry run should succeed");
+        try_command(&[&dry_run, &archive.flags()[2..4]].concat()).expect("dry run should succeed");
     assert!(
         report.starts_with(&format!(
             "can be restored: revision {good_revision} at {before_deletion}"
@@ -198,17 +198,17 @@ fn restore_undoes_accidental_deletion_of_all_keys() {
     let first = archive
         .restore(&servers[0], &["--at", &before_deletion])
         .expect("restore should succeed");
-    let history = &after(&first, "`--timeline ")[..16];
+    let timeline = &after(&first, "`--timeline ")[..16];
     let error = archive
         .restore(&servers[1], &["--at", &before_deletion])
         .expect_err("second restore should require --timeline");
     assert!(
-        error.contains(&format!("`--timeline {history}`")),
+        error.contains(&format!("`--timeline {timeline}`")),
         "{error}"
     );
     for server in &servers[1..] {
         archive
-            .restore(server, &["--timeline", history])
+            .restore(server, &["--timeline", timeline])
             .expect("restore should succeed");
     }
     servers.iter_mut().for_each(Server::restart);
@@ -221,8 +221,8 @@ fn restore_undoes_accidental_deletion_of_all_keys() {
     assert_eq!(list.matches("\ntimeline ").count(), 1, "{list}");
     assert!(
         list.contains(&format!(
-            "timeline {history} of cluster {}",
-            history.trim_start_matches('0')
+            "timeline {timeline} of cluster {}",
+            timeline.trim_start_matches('0')
         )),
         "{list}"
     );
@@ -249,7 +249,7 @@ fn restore_to_the_revision_before_a_deletion_keeps_authentication() {
     server.restart();
     let value = retry(&url, &[ROOT, "get", "key"]);
     assert_eq!(value, "key\nsecret\n");
-    assert!(outcome(&["--endpoints", &url, "get", "key"]).is_err());
+    assert!(try_command(&["--endpoints", &url, "get", "key"]).is_err());
 }
 
 #[test]
@@ -292,7 +292,7 @@ fn recovered_cluster_continues_above_all_archived_revisions() {
         "--data-dir",
         &servers[0].flag("--data-dir"),
     ];
-    outcome(&[&recover[..], &archive.flags()[..4]].concat()).expect("recovery should succeed");
+    try_command(&[&recover[..], &archive.flags()[..4]].concat()).expect("recovery should succeed");
     servers[0].restart();
     assert!(revision(&servers[0].client_url) >= highest + 2 * BUMP);
     archive.put(&servers[0].client_url, "recovered");
@@ -314,8 +314,8 @@ fn archive_lag_is_reported_in_status_metrics_dashboard_and_log() {
         .parent()
         .expect("path should have a parent");
     fs::write(obstacle, "a file in place of the store's directory").expect("write should succeed");
-    let page_url = format!("--listen-dashboard-urls=http://{dashboard}");
-    let server = start_then_enable(&archive, &[&page_url]);
+    let dashboard_flag = format!("--listen-dashboard-urls=http://{dashboard}");
+    let server = start_then_enable(&archive, &[&dashboard_flag]);
     retry(&server.client_url, &["put", "key", "it is taken"]);
 
     let is_reported = || {
@@ -401,7 +401,7 @@ fn invalid_restore_reports_error_and_leaves_no_files() {
             "expected s3://bucket/prefix",
         ),
     ] {
-        let rejected = outcome(args).expect_err(expected);
+        let rejected = try_command(args).expect_err(expected);
         assert!(rejected.contains(expected), "{rejected}");
     }
 }
@@ -534,7 +534,7 @@ fn archive_does_not_contain_token_signing_key() {
     until("the member's key to be in the log", has_published);
     retry(&server.client_url, &["put", "key", "value"]);
     let has_begun = || {
-        outcome(&["archive", "get", "key", "--archive-url", &url])
+        try_command(&["archive", "get", "key", "--archive-url", &url])
             .is_ok_and(|output| !output.is_empty())
     };
     until("the archive", has_begun);
@@ -697,7 +697,7 @@ fn recover_recommends_the_newer_of_survivor_and_archive() {
     servers[1..].iter_mut().for_each(Server::kill);
     let is_archive_newer = |server: &Server| {
         let recover = ["recover", "--data-dir", &server.flag("--data-dir")];
-        let output = outcome(&[&recover[..], &archive.flags()[..4]].concat()).unwrap();
+        let output = try_command(&[&recover[..], &archive.flags()[..4]].concat()).unwrap();
         output.contains("The archive is newer")
     };
     assert!(is_archive_newer(&servers[0]) && !is_archive_newer(&servers[1]));
@@ -711,7 +711,7 @@ fn recover_reports_a_later_cluster_and_rejects_an_empty_archive() {
     old.kill();
     let data_dir = old.flag("--data-dir");
     let recover = |archive: &Archive| {
-        outcome(&[&["recover", "--data-dir", &data_dir], &archive.flags()[..4]].concat())
+        try_command(&[&["recover", "--data-dir", &data_dir], &archive.flags()[..4]].concat())
     };
     let advice = "recovering it is better than a restore";
     assert!(recover(&archive).unwrap().contains(advice));
@@ -773,7 +773,7 @@ fn offline_commands_as_root_preserve_ownership() {
         assert_eq!(crate::ctl::text(&find.output().unwrap().stdout), "");
     };
     let recover = ["recover", "--accept-data-loss", "--data-dir", &data_dir];
-    outcome(&[&recover[..], &archive.flags()[..4]].concat()).unwrap();
+    try_command(&[&recover[..], &archive.flags()[..4]].concat()).unwrap();
     assert_owned();
     remove_data(&server);
     archive.restore(&server, &[]).unwrap();

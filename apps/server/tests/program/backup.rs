@@ -17,7 +17,8 @@ use crate::terminal::terminal;
 
 const BUMP: i64 = 1_000_000_000;
 
-pub fn logged(args: &[&str]) -> (Option<i32>, String, String) {
+/// Runs the binary, and returns its exit code, standard output and standard error.
+pub fn run_command(args: &[&str]) -> (Option<i32>, String, String) {
     let output = ctl(args);
     let out = text(&output.stdout);
     let error = text(&output.stderr);
@@ -43,11 +44,11 @@ fn restore(file: &str, server: &Server) -> (Option<i32>, String, String) {
         .into_iter()
         .chain(flags)
         .collect();
-    logged(&args)
+    run_command(&args)
 }
 
 /// Returns the new cluster's ID from the output of a restore, zero-padded as in logs.
-fn cluster(restored: &str) -> String {
+fn cluster_id(restored: &str) -> String {
     let id = after(restored, " of cluster ").split(',').next();
     format!("{:0>16}", id.expect("output should contain an ID"))
 }
@@ -69,9 +70,9 @@ pub fn remove_data(server: &Server) {
     fs::remove_dir_all(server.flag("--data-dir")).expect("path should exist");
 }
 
-fn gets(endpoint: &str, key: &str, revision: i64) -> (Option<i32>, String, String) {
+fn get_at_revision(endpoint: &str, key: &str, revision: i64) -> (Option<i32>, String, String) {
     let revision = format!("--rev={revision}");
-    logged(&["--endpoints", endpoint, "get", key, &revision])
+    run_command(&["--endpoints", endpoint, "get", key, &revision])
 }
 
 #[test]
@@ -92,7 +93,7 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     let saved = retry(&urls[0], &["snapshot", "save", &file]);
     assert_eq!(saved, format!("Snapshot saved at {file}\n"));
     assert!(terminal_output(&["snapshot", "status", &file]).contains("checking"));
-    let (_, status, _) = logged(&["snapshot", "status", &file, "--write-out=json"]);
+    let (_, status, _) = run_command(&["snapshot", "status", &file, "--write-out=json"]);
     assert_eq!(
         after(&status, "\"revision\":").split(',').next(),
         Some(&*saved_at.to_string())
@@ -120,7 +121,7 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     remove_data(&servers[0]);
     let (code, restored, error) = restore(&file, &servers[0]);
     assert_eq!((code, error), (Some(0), String::new()));
-    let new = cluster(&restored);
+    let new = cluster_id(&restored);
     servers[0].restart();
     until("the restored server to be rejected", || {
         servers[0]
@@ -129,7 +130,7 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     });
     let others = urls[1..].join(",");
     retry(&others, &["put", "key0", "of the old"]);
-    let (code, _, _) = logged(&[
+    let (code, _, _) = run_command(&[
         "--endpoints",
         &urls[0],
         "--command-timeout=1s",
@@ -149,7 +150,7 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     for server in &mut servers[1..] {
         let (code, again, error) = restore(&file, server);
         assert_eq!((code, error), (Some(0), String::new()));
-        assert_eq!(cluster(&again), new);
+        assert_eq!(cluster_id(&again), new);
         server.restart();
     }
     for n in 0..30 {
@@ -162,7 +163,7 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
     assert_eq!(revision(&urls[1]), saved_at + BUMP);
     assert!(revision(&urls[1]) > last_revision);
     for old in [2, saved_at, last_revision, last_revision + 1] {
-        let (code, _, error) = gets(&urls[2], "key0", old);
+        let (code, _, error) = get_at_revision(&urls[2], "key0", old);
         assert_eq!(code, Some(1));
         assert!(
             error.contains("required revision has been compacted"),
@@ -204,7 +205,7 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
                 .logged()
                 .contains(&format!(", this replica to {new}"))
     });
-    let (code, _, _) = logged(&[
+    let (code, _, _) = run_command(&[
         "--endpoints",
         &urls[2],
         "--command-timeout=1s",
@@ -218,7 +219,7 @@ fn restored_cluster_starts_from_backup_and_rejects_old_members() {
 
 /// Writes one key, takes a backup and kills the server. Returns the server and the backup's
 /// directory and path.
-fn saved() -> (Server, TempDir, String) {
+fn save_backup_and_kill() -> (Server, TempDir, String) {
     let mut one = Server::single_with(&["--name", "default"]);
     retry(&one.client_url, &["put", "key", "value"]);
     let dir = temp_dir();
@@ -232,12 +233,12 @@ fn saved() -> (Server, TempDir, String) {
 /// must succeed.
 #[test]
 fn interrupted_restore_can_be_retried() {
-    let (mut one, _dir, file) = saved();
+    let (mut one, _dir, file) = save_backup_and_kill();
     let dir = one.flag("--data-dir");
     remove_data(&one);
     let partial = format!("{dir}/restoring/partial");
     fs::create_dir_all(&partial).expect("directory should be created");
-    let (_, _, error) = logged(&[
+    let (_, _, error) = run_command(&[
         "serve",
         "--data-dir",
         &dir,
@@ -259,7 +260,7 @@ fn interrupted_restore_can_be_retried() {
 /// replaced.
 #[test]
 fn restore_into_existing_empty_directory() {
-    let (mut one, _dir, file) = saved();
+    let (mut one, _dir, file) = save_backup_and_kill();
     remove_data(&one);
     let dir = one.flag("--data-dir");
     // The second directory is left over from an interrupted restore.
@@ -297,7 +298,7 @@ fn truncated_or_corrupt_backup_is_rejected() {
         fs::write(&file, bytes).expect("write should succeed");
         let restore = ["snapshot", "restore", &file, "--data-dir", &data_dir];
         for args in [&["snapshot", "status", &file][..], &restore] {
-            let (code, out, error) = logged(args);
+            let (code, out, error) = run_command(args);
             assert_eq!((code, out), (Some(3), String::new()), "{error}");
             assert!(error.contains(what), "{error}");
         }
@@ -312,9 +313,9 @@ fn truncated_or_corrupt_backup_is_rejected() {
         rejected(&other, "SHA-256 checksum mismatch");
     }
     let missing = dir.path().join("nowhere").display().to_string();
-    let (code, _, error) = logged(&["snapshot", "status", &missing]);
+    let (code, _, error) = run_command(&["snapshot", "status", &missing]);
     assert_eq!(code, Some(1), "{error}");
-    let (code, _, _) = logged(&[
+    let (code, _, _) = run_command(&[
         "snapshot",
         "restore",
         &file,
@@ -325,7 +326,7 @@ fn truncated_or_corrupt_backup_is_rejected() {
     ]);
     assert_eq!(code, Some(2));
     // If the server can't be reached, no file is created.
-    let (code, _, _) = logged(&["--endpoints", "127.0.0.1:1", "snapshot", "save", &missing]);
+    let (code, _, _) = run_command(&["--endpoints", "127.0.0.1:1", "snapshot", "save", &missing]);
     assert_eq!(code, Some(1));
     assert!(!Path::new(&missing).exists() && !Path::new(&format!("{missing}.part")).exists());
 }

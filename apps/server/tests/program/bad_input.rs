@@ -177,9 +177,9 @@ fn flipped_byte_in_log_is_reported_as_corruption() {
             "remove it from the cluster, move its data aside and add it as a new member",
         ],
     );
-    let logged = offset(&failure.logged);
+    let reported = offset(&failure.logged);
     assert!(
-        logged <= at && at - logged < 1_000,
+        reported <= at && at - reported < 1_000,
         "{at}: {}",
         failure.logged
     );

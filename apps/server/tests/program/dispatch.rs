@@ -68,7 +68,7 @@ fn has_key(server: &Server) -> bool {
     !retry(&server.client_url, &["get", "k"]).is_empty()
 }
 
-fn started(flags: &[&str]) -> Server {
+fn start_server(flags: &[&str]) -> Server {
     let server = Server::single_with(flags);
     assert!(!has_key(&server));
     server
@@ -76,7 +76,7 @@ fn started(flags: &[&str]) -> Server {
 
 #[test]
 fn only_grpc_reaches_the_services() {
-    let server = started(&["--cors=*"]);
+    let server = start_server(&["--cors=*"]);
     for kind in ["text/plain", "application/grpc"] {
         let headers = [LOCAL, &format!("Content-Type: {kind}")];
         let line = format!("POST {PUT}");
@@ -107,8 +107,8 @@ fn cross_origin_requests_require_cors_flag() {
         let headers = [&[form], headers].concat();
         send_request(server.address(), "POST /v3/kv/put", &headers, PUT_JSON)
     };
-    let closed = started(&[]);
-    let open = started(&[&format!("--cors={ALLOWED_ORIGIN}")]);
+    let closed = start_server(&[]);
+    let open = start_server(&[&format!("--cors={ALLOWED_ORIGIN}")]);
     for server in [&closed, &open] {
         for headers in [
             [LOCAL, "Origin: http://evil.example"],
@@ -178,7 +178,7 @@ fn http_restrictions_match_etcd() {
 #[test]
 fn dashboard_rejects_unknown_hosts_and_origins() {
     let dashboard = free_address().to_string();
-    let mut server = started(&[&format!("--listen-dashboard-urls=http://{dashboard}")]);
+    let mut server = start_server(&[&format!("--listen-dashboard-urls=http://{dashboard}")]);
     let about =
         |headers: &[&str]| code(&send_request(&dashboard, "GET /about", headers, "")).to_owned();
     assert_eq!(about(&["Host: 10.0.0.1:8080"]), "200");
@@ -196,7 +196,7 @@ fn dashboard_rejects_unknown_hosts_and_origins() {
 fn each_port_serves_only_its_own_endpoints() {
     let http = free_address().to_string();
     let metrics = free_address().to_string();
-    let server = started(&[
+    let server = start_server(&[
         &format!("--listen-client-http-urls=http://{http}"),
         &format!("--listen-metrics-urls=http://{metrics}"),
     ]);
@@ -237,7 +237,7 @@ fn witness_restricts_its_ports_like_other_members() {
 
 #[test]
 fn stream_and_learner_limits_are_enforced() {
-    let server = started(&["--max-concurrent-streams=7", "--max-learners=0"]);
+    let server = start_server(&["--max-concurrent-streams=7", "--max-learners=0"]);
     let mut stream =
         TcpStream::connect(server.address()).expect("server should accept connections");
     stream

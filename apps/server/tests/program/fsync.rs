@@ -46,8 +46,8 @@ pub fn strace(server: &Server, args: &[&str]) -> Option<Child> {
         .spawn()
         .ok()?;
     let mut logged = String::new();
-    let mut words = BufReader::new(strace.stderr.as_mut().expect("stream should be piped"));
-    words
+    let mut stderr = BufReader::new(strace.stderr.as_mut().expect("stream should be piped"));
+    stderr
         .read_line(&mut logged)
         .expect("strace output should be UTF-8");
     if logged.contains("attached") {
@@ -66,7 +66,7 @@ fn traces(server: &Server) -> Vec<String> {
 }
 
 /// Returns the Unix time at which the log was synced after the write of `key`.
-fn flushed(thread: &str, key: &str) -> Option<f64> {
+fn synced_at(thread: &str, key: &str) -> Option<f64> {
     let mut calls = thread.lines().filter(|line| line.contains(".wal>"));
     calls.find(|line| line.contains(" pwrite64(") && line.contains(key))?;
     let flush = calls.next().filter(|line| line.contains(" fdatasync("))?;
@@ -114,7 +114,7 @@ fn write_is_synced_on_majority_before_acknowledgment() {
     }
     let replicas: Vec<Vec<String>> = servers.iter().map(traces).collect();
     for (key, at) in acknowledged {
-        let in_time = |thread: &String| flushed(thread, &key).is_some_and(|flushed| flushed <= at);
+        let in_time = |thread: &String| synced_at(thread, &key).is_some_and(|synced| synced <= at);
         let copies = replicas
             .iter()
             .filter(|threads| threads.iter().any(in_time));

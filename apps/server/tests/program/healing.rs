@@ -24,8 +24,8 @@ const REPAIRED: &str = "repair finished after";
 fn three(flags: &[&str]) -> Vec<Server> {
     let servers = Server::three_with_elections(flags);
     retry(&servers[0].client_url, &["put", "key", VALUE]);
-    let has_mark = |server: &Server| data(server).with_extension("member").exists();
-    until("all member files", || servers.iter().all(has_mark));
+    let has_member_file = |server: &Server| data(server).with_extension("member").exists();
+    until("all member files", || servers.iter().all(has_member_file));
     servers
 }
 
@@ -326,7 +326,7 @@ fn member_with_a_truncated_log_does_not_vote() {
     servers[1].kill();
     servers[2].kill();
     let segment = data(&servers[2]).join("0000000000000001.wal");
-    let bytes = fs::read(&segment).expect("reads");
+    let bytes = fs::read(&segment).expect("segment should be readable");
     let at = bytes
         .windows(12)
         .position(|window| window == b"acknowledged");
@@ -334,7 +334,7 @@ fn member_with_a_truncated_log_does_not_vote() {
         &segment,
         &bytes[..at.expect("segment should contain the write")],
     )
-    .expect("truncates");
+    .expect("segment should be writable");
 
     servers[0].restart();
     servers[2].restart();
@@ -354,7 +354,7 @@ fn member_with_a_truncated_log_does_not_vote() {
 fn running_member_heals_after_its_directory_is_removed() {
     let mut servers = three(&[]);
     let directory = data(&servers[2]);
-    fs::rename(&directory, directory.with_extension("old")).expect("renames");
+    fs::rename(&directory, directory.with_extension("old")).expect("rename should succeed");
     await_repaired(&servers[2]);
     servers[0].kill();
     retry(&servers[2].client_url, &["put", "its vote", "counts"]);
@@ -363,7 +363,7 @@ fn running_member_heals_after_its_directory_is_removed() {
 #[test]
 fn running_member_heals_after_its_store_is_deleted() {
     let servers = three(&[]);
-    fs::remove_file(data(&servers[2]).join("state/store.redb")).expect("deletes");
+    fs::remove_file(data(&servers[2]).join("state/store.redb")).expect("store should exist");
     await_repaired(&servers[2]);
     assert!(data(&servers[2]).join("state/store.redb").exists());
 }
@@ -376,7 +376,7 @@ fn running_witness_heals_after_its_directory_is_removed() {
     until("its member file", || {
         directory.with_extension("member").exists()
     });
-    fs::rename(&directory, directory.with_extension("old")).expect("renames");
+    fs::rename(&directory, directory.with_extension("old")).expect("rename should succeed");
     until("the repair", || servers[2].logged().contains(REPAIRED));
     until("the directory to be claimed", || {
         directory.join("witness").exists()
@@ -386,7 +386,7 @@ fn running_witness_heals_after_its_directory_is_removed() {
 #[test]
 fn unrepairable_corruption_exits_with_code_3() {
     let mut servers = three(&["--repairs-per-day=0"]);
-    fs::remove_file(data(&servers[2]).join("state/store.redb")).expect("deletes");
+    fs::remove_file(data(&servers[2]).join("state/store.redb")).expect("store should exist");
     until("the server to exit", || servers[2].exit_status().is_some());
     assert_eq!(
         servers[2].exit_status().and_then(|status| status.code()),
@@ -407,7 +407,7 @@ fn signal_interrupts_a_repair() {
     retry(&servers[2].client_url, &["get", "key"]);
     servers[0].kill();
     servers[1].kill();
-    fs::remove_file(data(&servers[2]).join("state/store.redb")).expect("deletes");
+    fs::remove_file(data(&servers[2]).join("state/store.redb")).expect("store should exist");
     until("the repair", || servers[2].logged().contains(WAITING));
     assert!(http(servers[2].address(), "/livez").contains("ok"));
     assert_eq!(servers[2].stop().code(), Some(3));

@@ -33,7 +33,7 @@ fn count(server: &Server, what: &str) -> usize {
 }
 
 /// Returns the server's user CPU time in whole seconds.
-fn seconds(server: &Server) -> u64 {
+fn cpu_seconds(server: &Server) -> u64 {
     let stat = fs::read_to_string(format!("/proc/{}/stat", server.pid()));
     let stat = stat.expect("process should be running");
     let ticks = stat.split(' ').nth(13).expect("field should be present");
@@ -73,22 +73,22 @@ fn wrong_passwords_use_few_threads_and_do_not_block_logins() {
         let cores = std::thread::available_parallelism().expect("core count should be available");
         assert!(count(&server, "task") <= threads + cores.get() + 2);
         // Checking all guesses would take a minute.
-        assert!(seconds(&server) < 20);
+        assert!(cpu_seconds(&server) < 20);
     });
 }
 
 #[test]
 fn unfinished_messages_use_bounded_memory() {
-    const CALLS: usize = 500;
+    const REQUESTS: usize = 500;
     let server = Server::single();
     block_on(async {
         let channel = server.channel().await;
         let message = unfinished();
         let before = server.memory();
         let put = |_| call(channel.clone(), PUT, "", never_ending(message.clone()));
-        let mut puts: FuturesUnordered<_> = (0..CALLS).map(put).collect();
+        let mut puts: FuturesUnordered<_> = (0..REQUESTS).map(put).collect();
         // Only 67 unfinished messages fit within the 128 MiB limit.
-        for _ in 0..CALLS - 70 {
+        for _ in 0..REQUESTS - 70 {
             let rejected = puts.next().await.expect("requests should be pending");
             let rejected = rejected.expect_err("unfinished message should be rejected");
             assert_eq!(rejected.message(), "etcdserver: too many requests");
@@ -117,14 +117,14 @@ fn unauthenticated_clients_can_send_only_small_messages() {
         assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
 
         // The gateway requires authentication before it reads the body.
-        let mut text =
+        let mut gateway =
             TcpStream::connect(server.address()).expect("server should accept connections");
         let head = b"POST /v3/kv/put HTTP/1.1\r\nHost: test\r\nContent-Length: 2000000\r\n\r\n{";
-        text.write_all(head).expect("request should be sent");
-        let limited = text.set_read_timeout(Some(TIMEOUT));
+        gateway.write_all(head).expect("request should be sent");
+        let limited = gateway.set_read_timeout(Some(TIMEOUT));
         limited.expect("timeout should be set");
         let mut status = String::new();
-        let read = BufReader::new(text).read_line(&mut status);
+        let read = BufReader::new(gateway).read_line(&mut status);
         read.expect("request should succeed");
         assert!(status.starts_with("HTTP/1.1 400"), "{status}");
 
@@ -232,7 +232,7 @@ fn nested_transaction_is_cheap_with_or_without_permission() {
         let channel = server.channel().await;
         fill(&channel, 5000).await;
         add_users(&channel).await;
-        let before = seconds(&server);
+        let before = cpu_seconds(&server);
         for (user, reason) in [("guest", "permission denied"), ("reader", "too many keys")] {
             let request = with_token(&authenticate(&channel, user).await, nested(36, 2));
             let rejected = KvClient::new(channel.clone()).txn(request).await;
@@ -240,7 +240,7 @@ fn nested_transaction_is_cheap_with_or_without_permission() {
             assert!(rejected.message().contains(reason), "{rejected}");
         }
         // Scanning all ranges in the transaction would take a minute of CPU time.
-        let seconds = seconds(&server) - before;
+        let seconds = cpu_seconds(&server) - before;
         assert!(seconds < 15, "{seconds} s");
     });
 }

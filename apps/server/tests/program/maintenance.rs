@@ -84,8 +84,8 @@ fn server_without_quorum_is_live_but_not_ready() {
         "/readyz/serializable_read",
         "/readyz?exclude=linearizable_read&exclude=unknown",
     ] {
-        let path = one.http_get(path);
-        assert!(path.starts_with("HTTP/1.1 200"), "{path}");
+        let response = one.http_get(path);
+        assert!(response.starts_with("HTTP/1.1 200"), "{path}: {response}");
     }
 }
 

@@ -416,10 +416,10 @@ fn invalid_arguments_are_reported() {
             "the election timeout at least 10ms",
         ),
     ];
-    for (args, code, logged) in cases {
+    for (args, code, message) in cases {
         let rejected = ctl_at(&all, args);
         let stderr = text(&rejected.stderr);
-        assert!(stderr.contains(logged), "{args:?}: {stderr}");
+        assert!(stderr.contains(message), "{args:?}: {stderr}");
         assert_eq!(rejected.status.code(), Some(*code), "{args:?}: {stderr}");
         assert_eq!(
             (members(&all), retry(&all, &["timing", "get"])),

@@ -65,15 +65,15 @@ fn systemd_is_notified_of_startup_readiness_and_shutdown() {
         .set_read_timeout(Some(TEST_TIMEOUT))
         .expect("timeout should be set");
     let next = || {
-        let mut logged = [0; 100];
+        let mut message = [0; 100];
         let length = manager
-            .recv(&mut logged)
+            .recv(&mut message)
             .expect("notification should arrive in time");
-        ctl::text(&logged[..length]).trim().to_owned()
+        ctl::text(&message[..length]).trim().to_owned()
     };
     let extension = "EXTEND_TIMEOUT_USEC=60000000";
     let expect_notification = |expected: &str| {
-        let notification = std::iter::repeat_with(next).find(|logged| logged != extension);
+        let notification = std::iter::repeat_with(next).find(|message| message != extension);
         assert_eq!(notification.as_deref(), Some(expected));
     };
     let socket = format!("NOTIFY_SOCKET={}", path.display());

@@ -97,7 +97,7 @@ impl MethodCall {
     async fn rejection(&self, channel: &Channel, token: Option<&str>) -> Result<(), String> {
         match (
             self.name().as_str(),
-            self.first_answer(channel, token).await,
+            self.first_response(channel, token).await,
         ) {
             // etcd closes this stream without giving a reason.
             ("Election.Observe", Err(_) | Ok(None)) => Err("no response".into()),
@@ -119,7 +119,7 @@ impl MethodCall {
         }
     }
 
-    async fn first_answer(
+    async fn first_response(
         &self,
         channel: &Channel,
         token: Option<&str>,

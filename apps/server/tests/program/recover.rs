@@ -261,7 +261,7 @@ fn unrecoverable_directory_is_reported() {
             "0000000000000001.wal is corrupt at byte 96",
         ),
     ];
-    for (file, offsets, code, logged) in files {
+    for (file, offsets, code, message) in files {
         let path = Path::new(&dir).join(file);
         let intact = fs::read(&path).expect("path should exist");
         let mut other = intact.clone();
@@ -272,9 +272,9 @@ fn unrecoverable_directory_is_reported() {
         fs::write(&path, &other).expect("write should succeed");
         let before = contents(Path::new(&dir));
         for flags in [&[][..], CONFIRM] {
-            let (output, _, error) = recover(&dir, flags);
-            assert!(error.contains(logged), "{file}: {error}");
-            assert_eq!(output, Some(code), "{file}: {error}");
+            let (actual_code, _, error) = recover(&dir, flags);
+            assert!(error.contains(message), "{file}: {error}");
+            assert_eq!(actual_code, Some(code), "{file}: {error}");
         }
         assert_eq!(contents(Path::new(&dir)), before, "{file}");
         fs::write(&path, intact).expect("write should succeed");

@@ -227,8 +227,8 @@ fn corrupt_store_exits_with_3() {
     });
     assert_eq!(server.terminate(), Some(0));
     let path = server.dir.path().join("data/state/store.redb");
-    let expected = std::fs::read(&path).expect("store should be readable");
-    let mut stored = expected.clone();
+    let intact = std::fs::read(&path).expect("store should be readable");
+    let mut stored = intact.clone();
     let needle = [b'x'; 100];
     let offsets: Vec<usize> = (0..stored.len() - 100)
         .filter(|at| stored[*at..*at + 100] == needle)
@@ -243,7 +243,7 @@ fn corrupt_store_exits_with_3() {
     let message = format!("the store {} is corrupt", path.display());
     assert_fails(&args, 3, &message);
     assert_fails(&args, 3, "restore a backup");
-    std::fs::write(&path, expected).expect("file should be writable");
+    std::fs::write(&path, intact).expect("file should be writable");
     server.restart();
     assert_eq!(value(&server, "key"), vec![b'x'; 3000]);
 }
@@ -436,8 +436,8 @@ fn garbage_on_client_port_does_not_affect_other_clients() {
     let goaway = b"\x07\0\0\0\0\0";
     let frame_size_error = b"\0\0\0\x06";
     let at = response.windows(6).position(|bytes| bytes == goaway);
-    let logged = at.map(|at| &response[at + 10..at + 14]);
-    assert_eq!(logged, Some(&frame_size_error[..]), "{response:?}");
+    let error_code = at.map(|at| &response[at + 10..at + 14]);
+    assert_eq!(error_code, Some(&frame_size_error[..]), "{response:?}");
     // These bytes are not an HTTP request.
     let mut stream = connect_and_send(&server, b"\0\xff\x13garbage\r\n\r\n");
     let mut response = String::new();
@@ -510,15 +510,15 @@ fn head(path: &str) -> Vec<u8> {
     let path = text(path);
     let authority = text("test");
     let content = text("application/grpc");
-    let has_path = b"\x83\x86\x04";
-    let has_authority = b"\x01";
-    let has_content = b"\x0f\x10";
+    let path_prefix = b"\x83\x86\x04";
+    let authority_prefix = b"\x01";
+    let content_type_prefix = b"\x0f\x10";
     [
-        &has_path[..],
+        &path_prefix[..],
         &path,
-        has_authority,
+        authority_prefix,
         &authority,
-        has_content,
+        content_type_prefix,
         &content,
     ]
     .concat()
@@ -560,7 +560,7 @@ fn mass_cancellation_does_not_affect_other_requests() {
 #[test]
 fn unread_responses_are_bounded() {
     const MEGABYTES: usize = 10;
-    const CALLS: u32 = 60;
+    const REQUESTS: u32 = 60;
     let server = Server::single_with_long_timeout(&[]);
     block_on(async {
         let mut kv = server.kv().await;
@@ -577,7 +577,7 @@ fn unread_responses_are_bounded() {
     let head = head("/etcdserverpb.KV/Range");
     let message = message(&all);
     let mut sent = HTTP_2.to_vec();
-    for stream in (1..2 * CALLS).step_by(2) {
+    for stream in (1..2 * REQUESTS).step_by(2) {
         sent.extend(frame(HEADERS, END_HEADERS, stream, &head));
         sent.extend(frame(DATA, END_STREAM, stream, &message));
     }
@@ -599,7 +599,7 @@ fn unread_responses_are_bounded() {
     block_on(async {
         let kv = server.kv().await;
         let mut reads = tokio::task::JoinSet::new();
-        for _ in 0..CALLS {
+        for _ in 0..REQUESTS {
             let mut kv = kv.clone();
             let all = all.clone();
             reads.spawn(async move { kv.range(all).await });

@@ -56,7 +56,7 @@ async fn watch_from_now(channel: Channel) -> (Watches, i64) {
 }
 
 /// Performs a read and starts a watch concurrently.
-async fn send_request(channel: Channel) -> (RangeResponse, Watches, i64) {
+async fn read_and_watch(channel: Channel) -> (RangeResponse, Watches, i64) {
     let (read, (watches, start_revision)) =
         tokio::join!(read_local(channel.clone()), watch_from_now(channel));
     (read, watches, start_revision)
@@ -67,7 +67,7 @@ async fn send_request(channel: Channel) -> (RangeResponse, Watches, i64) {
 async fn query_first(servers: &mut [Server]) -> (RangeResponse, Watches, i64) {
     servers[..2].iter().for_each(|server| server.pause());
     servers[2].restart();
-    let mut pending = pin!(send_request(servers[2].channel().await));
+    let mut pending = pin!(read_and_watch(servers[2].channel().await));
     let early = timeout(RESPONSE_TIMEOUT, &mut pending).await;
     let address = servers[2].address();
     let live = http(address, "/livez");
@@ -146,7 +146,7 @@ fn readded_wiped_member_never_returns_empty_state() {
     servers[2].set_flag("--initial-cluster-state", "existing");
     servers[2].restart();
     let (read, _, start_revision) =
-        block_on(async { send_request(servers[2].channel().await).await });
+        block_on(async { read_and_watch(servers[2].channel().await).await });
     assert_eq!(read.count, 1, "{read:?}");
     assert!(
         start_revision >= written,

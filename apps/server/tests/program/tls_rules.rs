@@ -195,7 +195,7 @@ fn only_certificates_with_allowed_names_are_accepted() {
     let other = with_host("a.example.com", "b.example.com");
     pki.certificate = good.clone();
     let hosts = "--client-cert-allowed-hostname=x.example.org,a.example.com";
-    for (flag, is_peer_port) in [
+    for (flag, expected_at_peer_port) in [
         ("--peer-cert-allowed-cn=nobody,member", [true, false, false]),
         (
             "--peer-cert-allowed-hostname=a.example.com",
@@ -212,7 +212,7 @@ fn only_certificates_with_allowed_names_are_accepted() {
                 [&good, &wildcard, &other].map(|certificate| pki.accepts(url, certificate, AES))
             };
             assert_eq!(accepted(client), [true, true, false]);
-            assert_eq!(accepted(peer), is_peer_port, "{flag}");
+            assert_eq!(accepted(peer), expected_at_peer_port, "{flag}");
         });
     }
     pki.assert_replicates(&["--peer-cert-allowed-cn=member"]);
@@ -252,15 +252,15 @@ fn ca_certificate_is_accepted_as_leaf_certificate() {
         })
     };
     let ours = &pki.authority;
-    let expected = &Authority::new(&pki.dir.path().join("theirs"));
+    let foreign = &Authority::new(&pki.dir.path().join("theirs"));
     let only_server = |params: &mut CertificateParams| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     };
     let cases = [
         (issue(ours, "good", |_| {}), true),
         (ours.own(), true),
-        (expected.own(), false),
-        (issue(expected, "foreign", |_| {}), false),
+        (foreign.own(), false),
+        (issue(foreign, "foreign", |_| {}), false),
         (
             issue(ours, "old", |params| {
                 params.not_after = date_time_ymd(2020, 1, 1)

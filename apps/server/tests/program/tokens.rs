@@ -22,7 +22,7 @@ fn authenticate(server: &Server) -> String {
 }
 
 /// Waits until `server` has caught up with the cluster, and returns `true` if it accepts `token`.
-fn counts(token: &str, server: &Server) -> bool {
+fn is_accepted(token: &str, server: &Server) -> bool {
     // Authentication performs a linearizable read.
     authenticate(server);
     let mut request = Request::new(RangeRequest {
@@ -44,7 +44,7 @@ fn key_file(server: &Server) -> PathBuf {
 }
 
 /// Forges a token for root with `key`, copying the header of `genuine`.
-fn forged(genuine: &str, algorithm: Algorithm, key: &EncodingKey) -> String {
+fn forge_token(genuine: &str, algorithm: Algorithm, key: &EncodingKey) -> String {
     let header = Header {
         alg: algorithm,
         ..jsonwebtoken::decode_header(genuine).expect("token header should decode")
@@ -93,8 +93,8 @@ fn backup_contains_no_token_signing_key() {
     let pem = fs::read_to_string(key_file(&server)).expect("token key should exist");
     let key = rcgen::KeyPair::from_pem(&pem).expect("key should parse");
     let public = EncodingKey::from_secret(key.public_key_raw());
-    let confused = forged(&genuine, Algorithm::HS256, &public);
-    assert!(!counts(&confused, &server));
+    let confused = forge_token(&genuine, Algorithm::HS256, &public);
+    assert!(!is_accepted(&confused, &server));
 }
 
 /// Interprets 32 bytes as each possible kind of signing key.
@@ -110,15 +110,15 @@ fn token_is_valid_until_issuer_changes_key_or_is_removed() {
     let mut servers = Server::three_with(&CHEAP_PASSWORDS);
     Accounts::at(&servers[0].client_url).enable_with_root();
     let first = authenticate(&servers[0]);
-    assert!(servers.iter().all(|server| counts(&first, server)));
+    assert!(servers.iter().all(|server| is_accepted(&first, server)));
     servers[0].kill();
     assert!(
-        counts(&first, &servers[1]),
+        is_accepted(&first, &servers[1]),
         "the token should be valid while its issuer is down"
     );
     servers[0].restart();
     assert!(
-        counts(&first, &servers[0]),
+        is_accepted(&first, &servers[0]),
         "the token should be valid after its issuer restarts"
     );
 
@@ -126,8 +126,8 @@ fn token_is_valid_until_issuer_changes_key_or_is_removed() {
     fs::remove_file(key_file(&servers[0])).expect("token key should exist");
     servers[0].restart();
     let second = authenticate(&servers[0]);
-    assert!(servers.iter().all(|server| !counts(&first, server)));
-    assert!(servers.iter().all(|server| counts(&second, server)));
+    assert!(servers.iter().all(|server| !is_accepted(&first, server)));
+    assert!(servers.iter().all(|server| is_accepted(&second, server)));
 
     let members = retry(&servers[1].client_url, &[ROOT, "member", "list"]);
     let row = members.lines().find(|row| row.contains("m0"));
@@ -143,7 +143,7 @@ fn token_is_valid_until_issuer_changes_key_or_is_removed() {
         ctl(&[&other_endpoint[..], &remove].concat());
         !retry(&servers[1].client_url, &[ROOT, "member", "list"]).contains("m0")
     });
-    assert!(!counts(&second, &servers[1]));
+    assert!(!is_accepted(&second, &servers[1]));
 }
 
 /// The token must be invalid even before its signer has published a new signing key.
@@ -172,8 +172,8 @@ fn tokens_are_invalid_in_restored_cluster() {
         assert!(ctl(&restore).status.success());
         server.restart();
     }
-    assert!(!counts(&token, &servers[0]));
-    assert!(counts(&authenticate(&servers[1]), &servers[0]));
+    assert!(!is_accepted(&token, &servers[0]));
+    assert!(is_accepted(&authenticate(&servers[1]), &servers[0]));
 }
 
 #[test]
@@ -181,9 +181,9 @@ fn disabling_authentication_invalidates_tokens() {
     let server = Server::single_with(&CHEAP_PASSWORDS);
     Accounts::at(&server.client_url).enable_with_root();
     let token = authenticate(&server);
-    assert!(counts(&token, &server));
+    assert!(is_accepted(&token, &server));
     let accounts = Accounts::at(&server.client_url);
     accounts.disable();
     accounts.enable();
-    assert!(!counts(&token, &server));
+    assert!(!is_accepted(&token, &server));
 }

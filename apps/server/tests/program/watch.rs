@@ -97,7 +97,7 @@ fn script() -> Vec<Step> {
 }
 
 /// Clears the fields of a response that differ between servers.
-fn plain(mut response: WatchResponse) -> WatchResponse {
+fn clear_ids(mut response: WatchResponse) -> WatchResponse {
     let header = response
         .header
         .as_mut()
@@ -192,7 +192,7 @@ async fn run(server: &Server) -> Vec<Vec<WatchResponse>> {
         }
         let mut responses = Vec::new();
         for _ in 0..count {
-            responses.push(plain(watches.next().await));
+            responses.push(clear_ids(watches.next().await));
         }
         // Watches on the same stream are independent, so the order of their responses does not
         // matter.

@@ -50,7 +50,7 @@ fn bytes_in(dir: &Path) -> u64 {
     bytes.sum()
 }
 
-fn all_keys(server: &Server) -> usize {
+fn count_keys(server: &Server) -> usize {
     let keys = retry(
         &server.client_url,
         &["get", "key", "--prefix", "--count-only"],
@@ -90,7 +90,7 @@ fn witness_lets_either_full_replica_fail() {
         servers[leader_index].kill();
         servers[other].resume();
         assert_eq!(
-            all_keys(&servers[other]),
+            count_keys(&servers[other]),
             written,
             "all acknowledged keys should exist"
         );
@@ -98,7 +98,7 @@ fn witness_lets_either_full_replica_fail() {
         written += 10;
         servers[leader_index].restart();
         assert_eq!(
-            all_keys(&servers[leader_index]),
+            count_keys(&servers[leader_index]),
             written,
             "the restarted replica should catch up"
         );

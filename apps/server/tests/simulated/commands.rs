@@ -39,10 +39,10 @@ pub fn command(chance: &mut Chance<'_>, model: &Model) -> Vec<u8> {
             prev_kv: true,
         }),
         9..=14 => lease_command(chance),
-        15..=21 if !model.auth.are_enabled => enable_auth_step(chance),
+        15..=21 if !model.auth.is_enabled => enable_auth_step(chance),
         // Make most permission changes while authentication is disabled, because each change
         // invalidates the credentials of all pending commands.
-        22..=44 if !model.auth.are_enabled => auth_command(chance),
+        22..=44 if !model.auth.is_enabled => auth_command(chance),
         15..=18 => {
             user = pick(chance, &["root", "root", "root", &user]);
             auth_command(chance)

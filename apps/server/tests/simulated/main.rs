@@ -119,8 +119,8 @@ impl Simulated {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 // As on a real disk, a new file is renamed to its final name only after it has been
                 // completely written.
-                let half_made = disk.create(Path::new(PARTIAL_STORE))?;
-                store_in(disk, PARTIAL_STORE, half_made)?;
+                let partial = disk.create(Path::new(PARTIAL_STORE))?;
+                store_in(disk, PARTIAL_STORE, partial)?;
                 disk.rename(Path::new(PARTIAL_STORE), Path::new(PATH))?;
                 disk.sync_dir(Path::new("machine"))?;
                 store_in(disk, PATH, disk.open(Path::new(PATH))?)?
@@ -175,7 +175,7 @@ impl Simulated {
             Err(Rejection::Auth(AuthRejection::Denied)) => Outcome::Denied,
             Err(_) => Outcome::Failed,
         };
-        let needs_permission = model.auth.are_enabled
+        let needs_permission = model.auth.is_enabled
             && !model.auth.is_root(&caller.user)
             && matches!(kind, Kind::Put(_) | Kind::DeleteRange(_));
         let expected = model.apply(&caller, kind.clone());

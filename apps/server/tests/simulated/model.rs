@@ -34,7 +34,7 @@ pub struct Model {
 
 #[derive(Clone, Default)]
 pub struct AuthModel {
-    pub are_enabled: bool,
+    pub is_enabled: bool,
     pub revision: u64,
     /// The roles of each user.
     users: BTreeMap<String, BTreeSet<String>>,
@@ -60,8 +60,8 @@ impl Model {
     fn rejection(&self, caller: &Caller, command: &Kind) -> Option<Outcome> {
         let auth = &self.auth;
         let user = &caller.user;
-        let may_write = |key: u8| auth.allow(user, key, Type::Write);
-        let may_swap = |key: u8| may_write(key) && auth.allow(user, key, Type::Read);
+        let may_write = |key: u8| auth.permits(user, key, Type::Write);
+        let may_swap = |key: u8| may_write(key) && auth.permits(user, key, Type::Read);
         let may_revoke = |lease| self.keys_of(lease).into_iter().all(may_write);
         let is_allowed = match command {
             Kind::Put(put) => may_swap(put.key[0]) && may_revoke(put.lease),
@@ -74,7 +74,7 @@ impl Model {
             Kind::LeaseGrant(_) | Kind::ExpireLease(_) => return None,
             _ => auth.is_root(user),
         };
-        if !auth.are_enabled {
+        if !auth.is_enabled {
             None
         } else if user.is_empty() || caller.auth_revision != auth.revision {
             Some(Outcome::Unknown)
@@ -169,7 +169,7 @@ impl AuthModel {
             .is_some_and(|roles| roles.contains("root"))
     }
 
-    fn allow(&self, user: &str, key: u8, filter: Type) -> bool {
+    fn permits(&self, user: &str, key: u8, filter: Type) -> bool {
         let roles = self.users.get(user).into_iter().flatten();
         let mut permissions = roles.filter_map(|role| self.roles.get(role)).flatten();
         let allows = |(&(first, end), granted): (&(u8, u8), &Type)| {
@@ -181,14 +181,14 @@ impl AuthModel {
     /// Executes an auth command, or returns `None` if it is invalid. No generated command modifies
     /// the root user's access.
     fn manage(&mut self, command: Kind) -> Option<()> {
-        let mut is_counted = true;
+        let mut bumps_revision = true;
         match command {
             Kind::EnableAuth(_) => {
                 require(self.is_root("root"))?;
-                self.are_enabled = true;
-                is_counted = false;
+                self.is_enabled = true;
+                bumps_revision = false;
             }
-            Kind::DisableAuth(_) => is_counted = std::mem::take(&mut self.are_enabled),
+            Kind::DisableAuth(_) => bumps_revision = std::mem::take(&mut self.is_enabled),
             Kind::AddUser(request) => add(&mut self.users, request.name)?,
             Kind::DeleteUser(request) => self.users.remove(&request.name).map(drop)?,
             Kind::AddRole(request) => add(&mut self.roles, request.name)?,
@@ -200,7 +200,7 @@ impl AuthModel {
             }
             Kind::GrantRole(request) => {
                 require(request.role == "root" || self.roles.contains_key(&request.role))?;
-                is_counted = self.users.get_mut(&request.user)?.insert(request.role);
+                bumps_revision = self.users.get_mut(&request.user)?.insert(request.role);
             }
             Kind::RevokeRole(request) => self
                 .users
@@ -220,7 +220,7 @@ impl AuthModel {
             }
             other => unreachable!("the model does not support {other:?}"),
         }
-        self.revision += u64::from(is_counted);
+        self.revision += u64::from(bumps_revision);
         Some(())
     }
 }

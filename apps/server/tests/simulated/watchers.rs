@@ -103,7 +103,7 @@ impl Watchers {
             if due.is_empty() {
                 return Ok(count);
             }
-            let received = self.next_answer(number)?;
+            let received = self.next_response(number)?;
             let watcher = &mut self.all[number];
             let next = watcher.next;
             let Some(received) = received else {
@@ -132,7 +132,7 @@ impl Watchers {
 
     /// Runs the watch hub and one watcher until the watcher receives a response. Returns `None` if
     /// the next events for that watcher have been compacted.
-    fn next_answer(&mut self, number: usize) -> io::Result<Option<Vec<Event>>> {
+    fn next_response(&mut self, number: usize) -> io::Result<Option<Vec<Event>>> {
         let hub = &self.hub;
         let watcher = &mut self.all[number];
         let next = watcher.next;
