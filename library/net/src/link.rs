@@ -15,7 +15,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::{Buf, Bytes};
 use littleraft_core::message::MessageClass;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::stream::Stream;
 use crate::tls::Session;
@@ -105,20 +105,16 @@ impl Link {
         })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     /// Drops the queued appends of earlier terms, which would delay a new leader on a slow link.
     pub(crate) fn enter_term(&self, term: u64) {
         if self.term.fetch_max(term, Ordering::Relaxed) < term {
-            self.state().discard(Frame::is_unsent_append);
+            self.state.lock().discard(Frame::is_unsent_append);
         }
     }
 
     /// Writes or queues a frame without blocking. Returns an error if any frame was dropped.
     pub(crate) fn send(&self, mut frame: Frame) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if self.class == MessageClass::Snapshot {
             // Snapshot chunks are large, so they are always left to the writer thread, which may
             // need to be woken.
@@ -139,7 +135,7 @@ impl Link {
 
     /// Makes the writer thread exit, even if it is blocked in a dial.
     pub(crate) fn stop(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.is_stopped = true;
         if let Some(stream) = state.dialing.upgrade() {
             stream.shutdown();
@@ -149,7 +145,7 @@ impl Link {
 
     /// Skips the backoff, for example because the peer may just have started.
     pub(crate) fn dial_now(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.connection.is_none() {
             state.dial_now = true;
             self.waker.wake();
@@ -159,16 +155,16 @@ impl Link {
     // The methods below are for the writer thread.
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.state().queue.is_empty()
+        self.state.lock().queue.is_empty()
     }
 
     pub(crate) fn is_stopped(&self) -> bool {
-        self.state().is_stopped
+        self.state.lock().is_stopped
     }
 
     /// Returns whether [`Link::dial_now`] was called since the last check.
     pub(crate) fn take_dial_now(&self) -> bool {
-        std::mem::take(&mut self.state().dial_now)
+        std::mem::take(&mut self.state.lock().dial_now)
     }
 
     /// Moves queued frames into `batch`, up to a suitable size for one write. If the batch remains
@@ -177,7 +173,7 @@ impl Link {
     pub(crate) fn take(&self, batch: &mut VecDeque<Bytes>) -> io::Result<()> {
         const COUNT_MAX: usize = 64;
         const BYTES_MAX: usize = 256 << 10;
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         let (Some(connection), false) = (&mut state.connection, state.is_stopped) else {
             return Err(ErrorKind::ConnectionReset.into());
         };
@@ -199,7 +195,7 @@ impl Link {
 
     /// Registers the socket of a dial, so that it is shut down if the link is stopped.
     pub(crate) fn dialing(&self, stream: &Arc<Stream>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.dialing = Arc::downgrade(stream);
         if state.is_stopped {
             stream.shutdown();
@@ -208,7 +204,7 @@ impl Link {
 
     /// Stores a new connection. Senders may write to it after the next [`Link::take`].
     pub(crate) fn connected(&self, connection: Connection) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.dialing = Weak::new();
         state.dial_now = false;
         state.connection = Some(connection);
@@ -217,7 +213,7 @@ impl Link {
     /// Removes the broken connection. Drops any partially written frame, and the queued appends
     /// because their predecessors are lost. All other frames are kept.
     pub(crate) fn disconnected(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.connection = None;
         state.is_direct = false;
         state.discard(|frame| frame.pipelined || frame.is_connection_bound);
@@ -226,7 +222,7 @@ impl Link {
     /// Clears the queue of an unreachable peer, because the frames would be stale by the time it is
     /// reachable.
     pub(crate) fn clear_queue(&self) {
-        self.state().discard(|_| true);
+        self.state.lock().discard(|_| true);
     }
 }
 
@@ -283,7 +279,7 @@ mod tests {
 
     /// Returns the sizes of the queued frames.
     fn queued(link: &Link) -> Vec<usize> {
-        let state = link.state();
+        let state = link.state.lock();
         state.queue.iter().map(|frame| frame.bytes.len()).collect()
     }
 
@@ -302,7 +298,7 @@ mod tests {
         // This frame exceeds the socket buffers, and the other side never reads.
         link.send(frame(64 << 20, false)).unwrap();
         link.send(frame(100, false)).unwrap();
-        assert_eq!(link.state().queue.len(), 2);
+        assert_eq!(link.state.lock().queue.len(), 2);
         link.disconnected();
         assert_eq!(queued(&link), [100]);
     }

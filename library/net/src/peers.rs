@@ -41,7 +41,7 @@ impl Shared {
         class: MessageClass,
     ) -> io::Result<Arc<Link>> {
         // `stop` also takes this lock, so no thread can start after it has run.
-        let peers = self.peers();
+        let peers = self.peers.read();
         if self.is_stopping() {
             return Err(io::ErrorKind::NotConnected.into());
         }
@@ -74,7 +74,7 @@ impl Shared {
 
     /// Lets all disconnected links skip their backoff, because an endpoint has started or stopped.
     pub(crate) fn dial_now(&self) {
-        let peers = self.peers();
+        let peers = self.peers.read();
         peers
             .values()
             .for_each(|peer| peer.for_each_link(Link::dial_now));

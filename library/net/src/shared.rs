@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use littleraft_core::Message;
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RwLock};
 
 use crate::hello::EndpointId;
 use crate::inbound::Inbound;
@@ -62,10 +62,6 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn peers(&self) -> RwLockReadGuard<'_, BTreeMap<String, Peer>> {
-        self.peers.read()
     }
 
     /// Starts a thread that is joined when the endpoint stops.

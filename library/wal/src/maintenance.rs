@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, RwLock};
 
 use crate::disk::{Disk, DiskLock};
 use crate::error::Error;
@@ -127,10 +127,6 @@ impl Shared {
         Dir::new(&*self.disk, &self.dir)
     }
 
-    pub(crate) fn maintenance(&self) -> MutexGuard<'_, MaintenanceState> {
-        self.maintenance.lock()
-    }
-
     pub(crate) fn check_open(&self) -> Result<(), Error> {
         let closed = self.closed.lock();
         match &*closed {
@@ -175,7 +171,7 @@ impl Shared {
     }
 
     pub(crate) fn maintain(&self) -> Result<Appended, Error> {
-        let mut maintenance = self.maintenance();
+        let mut maintenance = self.maintenance.lock();
         self.check_open()?;
         self.drop_head(&mut maintenance)?;
         self.release_recycled(&mut maintenance);
@@ -185,7 +181,7 @@ impl Shared {
     }
 
     pub(crate) fn checkpoint(&self) -> Result<(), Error> {
-        let mut maintenance = self.maintenance();
+        let mut maintenance = self.maintenance.lock();
         self.check_open()?;
         let listed = maintenance.manifest.listed();
         let synced = self.index.read().synced;

@@ -158,7 +158,7 @@ impl OfflineWal {
     fn make_durable(self) -> Result<(Wal, RecoveredLog), Error> {
         let shared = &*self.wal.shared;
         let active = &self.wal.active;
-        let mut state = shared.maintenance();
+        let mut state = shared.maintenance.lock();
         // Sync the manifest first, because its on-disk version may still list the leftover files.
         state.manifest.write()?;
         state.recycled = remove_leftovers(shared, &state.manifest)?;

@@ -388,7 +388,7 @@ impl Wal {
     }
 
     fn next_segment(&self, min_bytes: u64) -> Result<Arc<Segment>, Error> {
-        let mut maintenance = self.shared.maintenance();
+        let mut maintenance = self.shared.maintenance.lock();
         // Skip zero-filling, because it would delay this append. The trade-off is that later
         // appends to this segment are slower.
         let is_ready = self.shared.prepare(&mut maintenance, min_bytes, false)?;
@@ -411,7 +411,7 @@ impl Wal {
     /// Makes `next` the active segment, after its first batch has been synced. `maintenance` then
     /// preallocates a new spare.
     fn activate(&mut self, next: Arc<Segment>) {
-        self.shared.maintenance().spare = None;
+        self.shared.maintenance.lock().spare = None;
         let mut index = self.shared.index.write();
         index.active_number = next.number;
         index.active_bytes = next.bytes;
@@ -436,7 +436,7 @@ impl Wal {
 impl Drop for Wal {
     /// Releases the directory's lock, even if readers still exist.
     fn drop(&mut self) {
-        let mut maintenance = self.shared.maintenance();
+        let mut maintenance = self.shared.maintenance.lock();
         self.shared.close("the log was dropped".into());
         maintenance.lock = None;
     }

@@ -5,14 +5,16 @@ use std::mem;
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::MemoryDisk;
 use crate::disk::{DiskFile, DiskLock};
 
 /// A file, which exists as long as it has a name or an open handle.
 #[derive(Clone, Default)]
-pub(super) struct SharedFile(Arc<Mutex<FileState>>);
+pub(super) struct SharedFile {
+    pub(super) state: Arc<Mutex<FileState>>,
+}
 
 #[derive(Default)]
 pub(super) struct FileState {
@@ -23,12 +25,8 @@ pub(super) struct FileState {
 }
 
 impl SharedFile {
-    pub(super) fn state(&self) -> MutexGuard<'_, FileState> {
-        self.0.lock()
-    }
-
     pub(super) fn truncate(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.data = Vec::new();
         state.length = 0;
     }
@@ -43,7 +41,7 @@ impl DiskFile for OpenFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let start = to_usize(offset)?;
         let end = start + bytes.len();
-        let mut state = self.file.state();
+        let mut state = self.file.state.lock();
         state.length = state.length.max(end);
         // The log fills each new segment with zeros, which do not have to be stored.
         if start >= state.data.len() && is_zero(bytes) {
@@ -60,7 +58,7 @@ impl DiskFile for OpenFile {
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let start = to_usize(offset)?;
-        let state = self.file.state();
+        let state = self.file.state.lock();
         let count = buffer.len().min(state.length.saturating_sub(start));
         let stored = state.data.get(start..).unwrap_or_default();
         let (head, zeros) = buffer[..count].split_at_mut(count.min(stored.len()));
@@ -74,18 +72,18 @@ impl DiskFile for OpenFile {
     }
 
     fn reserve(&self, bytes: u64) -> io::Result<()> {
-        let mut state = self.file.state();
+        let mut state = self.file.state.lock();
         state.length = state.length.max(to_usize(bytes)?);
         Ok(())
     }
 
     fn length(&self) -> io::Result<u64> {
-        Ok(self.file.state().length as u64)
+        Ok(self.file.state.lock().length as u64)
     }
 
     fn is_at(&self, path: &Path) -> io::Result<bool> {
-        let named = self.disk.tree().file(path);
-        Ok(named.is_ok_and(|named| Arc::ptr_eq(&named.0, &self.file.0)))
+        let named = self.disk.tree.lock().file(path);
+        Ok(named.is_ok_and(|named| Arc::ptr_eq(&named.state, &self.file.state)))
     }
 }
 
@@ -93,7 +91,7 @@ pub(super) struct FileLock(SharedFile);
 
 impl FileLock {
     pub(super) fn acquire(file: SharedFile) -> io::Result<Self> {
-        if mem::replace(&mut file.state().is_locked, true) {
+        if mem::replace(&mut file.state.lock().is_locked, true) {
             return Err(ErrorKind::WouldBlock.into());
         }
         Ok(Self(file))
@@ -104,7 +102,7 @@ impl DiskLock for FileLock {}
 
 impl Drop for FileLock {
     fn drop(&mut self) {
-        self.0.state().is_locked = false;
+        self.0.state.lock().is_locked = false;
     }
 }
 

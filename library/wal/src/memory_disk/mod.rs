@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use self::file::{FileLock, OpenFile, SharedFile};
 use self::tree::Tree;
@@ -35,10 +35,6 @@ impl MemoryDisk {
         Self::default()
     }
 
-    fn tree(&self) -> MutexGuard<'_, Tree> {
-        self.tree.lock()
-    }
-
     fn handle(&self, file: SharedFile) -> Arc<dyn DiskFile> {
         let disk = self.clone();
         Arc::new(OpenFile { disk, file })
@@ -47,48 +43,48 @@ impl MemoryDisk {
 
 impl Disk for MemoryDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(self.handle(self.tree().file(path)?))
+        Ok(self.handle(self.tree.lock().file(path)?))
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let file = self.tree().open_or_create(path)?;
+        let file = self.tree.lock().open_or_create(path)?;
         file.truncate();
         Ok(self.handle(file))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.tree().rename(from, to)
+        self.tree.lock().rename(from, to)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        let mut tree = self.tree();
+        let mut tree = self.tree.lock();
         tree.file(path)?;
         tree.remove(path)
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        self.tree().list(dir)
+        self.tree.lock().list(dir)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.tree().check_dir(dir)
+        self.tree.lock().check_dir(dir)
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        self.tree().create_dir(dir)
+        self.tree.lock().create_dir(dir)
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
-        let file = self.tree().open_or_create(path)?;
+        let file = self.tree.lock().open_or_create(path)?;
         Ok(Box::new(FileLock::acquire(file)?))
     }
 
     fn device(&self, path: &Path) -> Option<u64> {
-        self.tree().exists(path).then_some(0)
+        self.tree.lock().exists(path).then_some(0)
     }
 
     fn remove_dir(&self, dir: &Path) -> io::Result<()> {
-        let mut tree = self.tree();
+        let mut tree = self.tree.lock();
         match tree.check_dir(dir) {
             Ok(()) => tree.remove(dir),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

@@ -54,7 +54,8 @@ fn zero_filled_segment_uses_no_memory() -> io::Result<()> {
     let name = path("dir/segment");
     let file = maintenance::reserve(Dir::new(&disk, path("dir")), "segment", 4 << 20, true)?;
     assert_eq!(file.length()?, 4 << 20);
-    assert_eq!(disk.tree().file(name)?.state().data.capacity(), 0);
+    let stored = disk.tree.lock().file(name)?;
+    assert_eq!(stored.state.lock().data.capacity(), 0);
     Ok(())
 }
 

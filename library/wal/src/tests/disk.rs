@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::{Disk, DiskFile, DiskLock};
 
@@ -100,7 +100,9 @@ struct State {
 
 /// A simulated disk. [`TestDisk::after_power_cut`] loses everything that was not synced.
 #[derive(Clone, Default)]
-pub(super) struct TestDisk(Arc<Mutex<State>>);
+pub(super) struct TestDisk {
+    state: Arc<Mutex<State>>,
+}
 
 struct TestFile {
     disk: TestDisk,
@@ -108,21 +110,20 @@ struct TestFile {
     path: PathBuf,
 }
 
-struct TestLock(TestDisk, PathBuf);
+struct TestLock {
+    disk: TestDisk,
+    path: PathBuf,
+}
 
 impl DiskLock for TestLock {}
 
 impl Drop for TestLock {
     fn drop(&mut self) {
-        self.0.state().locks.remove(&self.1);
+        self.disk.state.lock().locks.remove(&self.path);
     }
 }
 
 impl TestDisk {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
-    }
-
     /// Returns the disk after a power loss, with only synced data and synced directory entries.
     pub(super) fn after_power_cut(&self) -> Arc<Self> {
         self.copy_with(|state| &state.durable, |content| content.durable.clone())
@@ -144,7 +145,7 @@ impl TestDisk {
         names: impl Fn(&State) -> &BTreeMap<PathBuf, usize>,
         bytes: impl Fn(&Content) -> Vec<u8>,
     ) -> Arc<Self> {
-        let old = self.state();
+        let old = self.state.lock();
         let mut new = State::default();
         for (path, id) in names(&old) {
             let data = bytes(&old.contents[*id]);
@@ -152,34 +153,35 @@ impl TestDisk {
             new.contents.push(Content::durable(data));
         }
         new.durable = new.live.clone();
-        Arc::new(Self(Arc::new(Mutex::new(new))))
+        let state = Arc::new(Mutex::new(new));
+        Arc::new(Self { state })
     }
 
     pub(super) fn cut_power_after(&self, bytes: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.cut_at = Some(state.written + bytes);
     }
 
     pub(super) fn fail_op(&self, number: usize, kind: io::ErrorKind) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.fault = Some((state.ops.len() + number, kind));
     }
 
     pub(super) fn fail_reads(&self, path: &Path) {
-        self.state().unreadable = Some(path.to_path_buf());
+        self.state.lock().unreadable = Some(path.to_path_buf());
     }
 
     pub(super) fn report_free_bytes(&self, bytes: u64) {
-        self.state().free_bytes = Some(bytes);
+        self.state.lock().free_bytes = Some(bytes);
     }
 
     pub(super) fn set_capacity(&self, bytes: Option<u64>) {
-        self.state().capacity = bytes;
+        self.state.lock().capacity = bytes;
     }
 
     /// Sets how many more files this process may open.
     pub(super) fn set_descriptors(&self, count: Option<usize>) {
-        self.state().descriptors = count;
+        self.state.lock().descriptors = count;
     }
 
     fn file(&self, id: usize, path: &Path) -> Arc<dyn DiskFile> {
@@ -191,35 +193,35 @@ impl TestDisk {
     }
 
     pub(super) fn used(&self) -> u64 {
-        self.state().used()
+        self.state.lock().used()
     }
 
     pub(super) fn written(&self) -> u64 {
-        self.state().written
+        self.state.lock().written
     }
 
     pub(super) fn take_ops(&self) -> Vec<Op> {
-        std::mem::take(&mut self.state().ops)
+        std::mem::take(&mut self.state.lock().ops)
     }
 
     pub(super) fn paths(&self) -> Vec<PathBuf> {
-        self.state().live.keys().cloned().collect()
+        self.state.lock().live.keys().cloned().collect()
     }
 
     pub(super) fn bytes(&self, path: &Path) -> Vec<u8> {
-        let state = self.state();
+        let state = self.state.lock();
         state.contents[state.live[path]].live.clone()
     }
 
     /// Replaces a file's contents, to simulate corruption.
     pub(super) fn set_bytes(&self, path: &Path, bytes: Vec<u8>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let id = state.live[path];
         state.contents[id] = Content::durable(bytes);
     }
 
     pub(super) fn lose_file(&self, path: &Path) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.live.remove(path);
         state.durable.remove(path);
     }
@@ -288,7 +290,7 @@ impl State {
 
 impl Disk for TestDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let id = state.live.get(path).copied();
         let id = id.ok_or(io::ErrorKind::NotFound)?;
         state.take_descriptor()?;
@@ -296,7 +298,7 @@ impl Disk for TestDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.begin(Op::Create(path.to_path_buf()))?;
         state.take_descriptor()?;
         let id = match state.live.get(path).copied() {
@@ -315,7 +317,7 @@ impl Disk for TestDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.begin(Op::Rename(from.to_path_buf(), to.to_path_buf()))?;
         let id = state.live.remove(from).ok_or(io::ErrorKind::NotFound)?;
         state.live.insert(to.to_path_buf(), id);
@@ -323,14 +325,14 @@ impl Disk for TestDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.begin(Op::Remove(path.to_path_buf()))?;
         let removed = state.live.remove(path);
         removed.map(drop).ok_or(io::ErrorKind::NotFound.into())
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let state = self.state();
+        let state = self.state.lock();
         let inside = state
             .live
             .keys()
@@ -341,7 +343,7 @@ impl Disk for TestDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.begin(Op::SyncDir)?;
         state.take_descriptor()?;
         let is_in_dir = |path: &PathBuf| path.parent() == Some(dir);
@@ -360,7 +362,7 @@ impl Disk for TestDisk {
     }
 
     fn free_bytes(&self, _dir: &Path) -> Option<u64> {
-        self.state().free_bytes
+        self.state.lock().free_bytes
     }
 
     fn create_dir(&self, _dir: &Path) -> io::Result<()> {
@@ -368,16 +370,19 @@ impl Disk for TestDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
-        if !self.state().locks.insert(path.to_path_buf()) {
+        if !self.state.lock().locks.insert(path.to_path_buf()) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        Ok(Box::new(TestLock(self.clone(), path.to_path_buf())))
+        Ok(Box::new(TestLock {
+            disk: self.clone(),
+            path: path.to_path_buf(),
+        }))
     }
 }
 
 impl DiskFile for TestFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let mut state = self.disk.state();
+        let mut state = self.disk.state.lock();
         state.begin(Op::Write(self.path.clone(), offset, bytes.len()))?;
         let remaining = state
             .cut_at
@@ -397,7 +402,7 @@ impl DiskFile for TestFile {
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let state = self.disk.state();
+        let state = self.disk.state.lock();
         if state.unreadable.as_ref() == Some(&self.path) {
             return Err(io::Error::other("simulated I/O error"));
         }
@@ -409,7 +414,7 @@ impl DiskFile for TestFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let mut state = self.disk.state();
+        let mut state = self.disk.state.lock();
         let result = state.begin(Op::Sync(self.path.clone()));
         let content = &mut state.contents[self.id];
         match &result {
@@ -420,16 +425,16 @@ impl DiskFile for TestFile {
     }
 
     fn reserve(&self, bytes: u64) -> io::Result<()> {
-        let mut state = self.disk.state();
+        let mut state = self.disk.state.lock();
         state.begin(Op::Reserve(self.path.clone(), bytes))?;
         state.grow(self.id, bytes as usize)
     }
 
     fn length(&self) -> io::Result<u64> {
-        Ok(self.disk.state().contents[self.id].live.len() as u64)
+        Ok(self.disk.state.lock().contents[self.id].live.len() as u64)
     }
 
     fn is_at(&self, path: &Path) -> io::Result<bool> {
-        Ok(self.disk.state().live.get(path) == Some(&self.id))
+        Ok(self.disk.state.lock().live.get(path) == Some(&self.id))
     }
 }
