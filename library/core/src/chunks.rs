@@ -25,14 +25,15 @@ pub(crate) struct Chunks {
 struct Chunk {
     entries: Arc<[Entry]>,
     /// The index of the first entry.
-    begin: Index,
+    first: Index,
     bytes: usize,
 }
 
 /// The hash depends only on the entries, not on the chunk boundaries.
 impl Hash for Chunks {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.from(Index::ZERO).for_each(|entry| entry.hash(state));
+        self.iter_from(Index::ZERO)
+            .for_each(|entry| entry.hash(state));
     }
 }
 
@@ -47,16 +48,16 @@ impl Chunks {
     pub(crate) fn push_chunk(&mut self, chunk: Arc<[Entry]>) {
         self.close();
         if !chunk.is_empty() {
-            let chunk = Chunk::of(chunk);
+            let chunk = Chunk::new(chunk);
             self.bytes += chunk.bytes;
             self.chunks.push_back(chunk);
         }
     }
 
     /// Returns the index of the first entry.
-    pub(crate) fn begin(&self) -> Option<Index> {
+    pub(crate) fn first_index(&self) -> Option<Index> {
         let open = || self.open.first().map(|entry| entry.index());
-        self.chunks.front().map(|chunk| chunk.begin).or_else(open)
+        self.chunks.front().map(|chunk| chunk.first).or_else(open)
     }
 
     /// Returns the last entry.
@@ -68,8 +69,8 @@ impl Chunks {
     /// Removes the entry at `index` and all later entries.
     pub(crate) fn truncate(&mut self, index: Index) {
         self.close();
-        while let Some(chunk) = self.chunks.back().filter(|chunk| chunk.end() >= index) {
-            let count = (index.max(chunk.begin) - chunk.begin) as usize;
+        while let Some(chunk) = self.chunks.back().filter(|chunk| chunk.last() >= index) {
+            let count = (index.max(chunk.first) - chunk.first) as usize;
             let retained = chunk.entries[..count].into();
             self.bytes -= chunk.bytes;
             self.chunks.pop_back();
@@ -81,7 +82,7 @@ impl Chunks {
     /// after `last` are never evicted.
     pub(crate) fn shrink(&mut self, max_bytes: usize, last: Index) {
         while self.bytes > max_bytes {
-            let Some(chunk) = self.chunks.front().filter(|chunk| chunk.end() <= last) else {
+            let Some(chunk) = self.chunks.front().filter(|chunk| chunk.last() <= last) else {
                 return;
             };
             self.bytes -= chunk.bytes;
@@ -90,7 +91,7 @@ impl Chunks {
     }
 
     /// Returns an iterator over the entries with an index of at least `first`.
-    pub(crate) fn from(&self, first: Index) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn iter_from(&self, first: Index) -> impl Iterator<Item = &Entry> {
         let chunks = self.chunks.range(self.find(first)..);
         let entries = chunks
             .flat_map(|chunk| chunk.entries.iter())
@@ -103,7 +104,7 @@ impl Chunks {
     pub(crate) fn get(&mut self, first: Index, last: Index, max_bytes: usize) -> Arc<[Entry]> {
         self.close();
         if let Some(chunk) = self.chunks.get(self.find(first))
-            && (chunk.begin, chunk.end()) == (first, last)
+            && (chunk.first, chunk.last()) == (first, last)
             && chunk.bytes <= max_bytes
         {
             return chunk.entries.clone();
@@ -113,7 +114,7 @@ impl Chunks {
             bytes += entry.bytes();
             entry.index() <= last && (bytes <= max_bytes || entry.index() == first)
         };
-        self.from(first).take_while(fits).cloned().collect()
+        self.iter_from(first).take_while(fits).cloned().collect()
     }
 
     /// Returns the same entries as [`get`](Self::get), in one or more slices. Chunks that are
@@ -129,16 +130,16 @@ impl Chunks {
         let mut bytes_left = max_bytes;
         let mut shared = Vec::new();
         for chunk in self.chunks.range(self.find(first)..) {
-            if chunk.begin != next || chunk.end() > last || chunk.bytes > bytes_left {
+            if chunk.first != next || chunk.last() > last || chunk.bytes > bytes_left {
                 break;
             }
-            next = chunk.end() + 1;
+            next = chunk.last() + 1;
             bytes_left -= chunk.bytes;
             shared.push(chunk.entries.clone());
         }
         let fits = |entry: &Entry| entry.bytes() <= bytes_left;
-        let is_more = next <= last && self.from(next).next().is_some_and(fits);
-        if shared.is_empty() || is_more {
+        let has_more = next <= last && self.iter_from(next).next().is_some_and(fits);
+        if shared.is_empty() || has_more {
             shared.push(self.get(next, last, bytes_left));
         }
         shared
@@ -147,27 +148,27 @@ impl Chunks {
     /// Returns the offset of the chunk that contains `index`, or the number of chunks if there is
     /// none.
     fn find(&self, index: Index) -> usize {
-        self.chunks.partition_point(|chunk| chunk.end() < index)
+        self.chunks.partition_point(|chunk| chunk.last() < index)
     }
 
     fn close(&mut self) {
         if !self.open.is_empty() {
-            let chunk = Chunk::of(self.open.drain(..).collect());
+            let chunk = Chunk::new(self.open.drain(..).collect());
             self.chunks.push_back(chunk);
         }
     }
 }
 
 impl Chunk {
-    fn of(entries: Arc<[Entry]>) -> Self {
+    fn new(entries: Arc<[Entry]>) -> Self {
         Self {
-            begin: entries[0].index(),
+            first: entries[0].index(),
             bytes: entries.iter().map(Entry::bytes).sum(),
             entries,
         }
     }
 
-    fn end(&self) -> Index {
-        self.begin + self.entries.len() as u64 - 1
+    fn last(&self) -> Index {
+        self.first + self.entries.len() as u64 - 1
     }
 }

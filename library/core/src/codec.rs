@@ -66,7 +66,9 @@ impl<T: for<'a> Encode<Source<'a>> + for<'a> Decode<'a, Source<'a>>> Codec for T
 
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError> {
         let mut decoder = Decoder::new(input);
-        let value = decoder.decode_with(&mut Source(input)).map_err(convert)?;
+        let value = decoder
+            .decode_with(&mut Source(input))
+            .map_err(to_decode_error)?;
         input.advance(decoder.position());
         Ok(value)
     }
@@ -106,7 +108,7 @@ pub enum DecodeError {
     Trailing(usize),
 }
 
-fn convert(error: decode::Error) -> DecodeError {
+fn to_decode_error(error: decode::Error) -> DecodeError {
     if error.is_end_of_input() {
         DecodeError::Truncated
     } else {
@@ -118,9 +120,9 @@ impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Truncated => f.write_str("unexpected end of input"),
-            Self::Invalid(what) => write!(
+            Self::Invalid(reason) => write!(
                 f,
-                "{what} (the data is corrupted or from an incompatible version)"
+                "{reason} (the data is corrupted or from an incompatible version)"
             ),
             Self::Trailing(count) => write!(f, "{count} trailing bytes after the end of the value"),
         }

@@ -43,7 +43,7 @@ impl Disk {
     }
 
     /// Records that all writes up to `write` are durable.
-    pub(crate) fn synced(&mut self, write: WriteId, now: Instant) {
+    pub(crate) fn record_synced(&mut self, write: WriteId, now: Instant) {
         let last = self.last_write;
         assert!(
             write <= last,

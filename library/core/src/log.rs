@@ -122,7 +122,7 @@ impl Log {
 
     /// Returns whether the log still contains all of `entries`. The check is needed because the
     /// entries may have been overwritten in the log while they were being read from storage.
-    pub(crate) fn has_all(&self, entries: &[Entry]) -> bool {
+    pub(crate) fn contains_all(&self, entries: &[Entry]) -> bool {
         let mut positions = entries.iter().map(|entry| entry.position);
         positions.all(|position| position.index() > self.base_index() && self.contains(position))
     }
@@ -282,7 +282,7 @@ impl Log {
     }
 
     /// Records that all writes up to `id` are durable.
-    pub(crate) fn synced(&mut self, id: WriteId) {
+    pub(crate) fn record_synced(&mut self, id: WriteId) {
         let count = self.writing.partition_point(|write| write.id <= id);
         for write in self.writing.drain(..count) {
             self.durable = self.durable.max(write.last);
@@ -298,13 +298,13 @@ impl Log {
     /// Returns the index of the oldest cached entry, or the last index plus one if the cache is
     /// empty.
     pub(crate) fn cached_from(&self) -> Index {
-        let begin = self.cache.begin().unwrap_or(self.last + 1);
-        begin.max(self.base_index() + 1)
+        let first = self.cache.first_index().unwrap_or(self.last + 1);
+        first.max(self.base_index() + 1)
     }
 
     /// Returns the total size of the cached entries from `first` to `last`.
     pub(crate) fn cached_bytes(&self, first: Index, last: Index) -> usize {
-        let entries = self.cache.from(first);
+        let entries = self.cache.iter_from(first);
         let entries = entries.take_while(|entry| entry.index() <= last);
         entries.map(Entry::bytes).sum()
     }

@@ -28,7 +28,7 @@ pub(crate) fn run(listeners: &[TcpListener], shared: &Arc<Shared>) {
             shared.close_idle();
         }
         if accept_any(listeners, shared, sweep_interval).is_err() {
-            let _ = shared.acceptor.wait([], ERROR_BACKOFF);
+            let _ = shared.acceptor_waker.wait([], ERROR_BACKOFF);
         }
     }
 }
@@ -42,7 +42,7 @@ fn accept_any(
     let sockets = listeners
         .iter()
         .map(|socket| (socket.as_fd(), PollFlags::IN));
-    shared.acceptor.wait(sockets, timeout)?;
+    shared.acceptor_waker.wait(sockets, timeout)?;
     for listener in listeners {
         let (socket, from) = match listener.accept() {
             Err(error) if error.kind() == ErrorKind::WouldBlock => continue,

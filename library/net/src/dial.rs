@@ -26,7 +26,7 @@ pub(crate) fn dial(
         None => connect(link, &shared.options),
     };
     let stream = stream.map_err(Failure::Io)?;
-    link.dialing(&stream);
+    link.register_dial(&stream);
     stream.set_deadline(Instant::now() + shared.options.handshake_timeout);
     let greeting = Greeting {
         endpoint: shared.id,
@@ -61,7 +61,7 @@ fn connect(link: &Link, options: &Options) -> io::Result<Arc<Stream>> {
 
 fn connect_to(target: SocketAddr, link: &Link, timeout: Duration) -> io::Result<Arc<Stream>> {
     let stream = Arc::new(Stream::start_connecting(target)?);
-    link.dialing(&stream);
+    link.register_dial(&stream);
     stream.set_deadline(Instant::now() + timeout);
     stream.wait_until_connected()?;
     Ok(stream)

@@ -73,9 +73,9 @@ impl Listener {
             handler,
             peers: RwLock::default(),
             inbound: Inbound::default(),
-            acceptor: Waker::new()?,
+            acceptor_waker: Waker::new()?,
             stopping: false.into(),
-            accepting: Mutex::default(),
+            acceptor_thread: Mutex::default(),
             threads: Mutex::default(),
             reported: Mutex::default(),
         });
@@ -92,7 +92,7 @@ impl Listener {
                 let shared = Arc::clone(&shared);
                 move || acceptor::run(&sockets, &shared)
             })?;
-        *shared.accepting.lock() = Some(acceptor);
+        *shared.acceptor_thread.lock() = Some(acceptor);
         Ok(tcp)
     }
 }
@@ -189,9 +189,9 @@ impl Endpoint {
                 peer.for_each_link(Link::stop);
             }
         }
-        shared.acceptor.wake();
+        shared.acceptor_waker.wake();
         // Join the acceptor first, so that no connection is accepted after the others are closed.
-        let acceptor = shared.accepting.lock().take();
+        let acceptor = shared.acceptor_thread.lock().take();
         acceptor.into_iter().for_each(join);
         shared.inbound.close_all();
         let threads = std::mem::take(&mut *shared.threads.lock());

@@ -11,10 +11,10 @@ use crate::Reason;
 /// message, because decoders ignore such fields.
 pub const WIRE_VERSION: u16 = 15;
 
-const GREETING: [u8; 4] = *b"LRhi";
-const ANSWER: [u8; 4] = *b"LRan";
+const GREETING_MAGIC: [u8; 4] = *b"LRhi";
+const ANSWER_MAGIC: [u8; 4] = *b"LRan";
 /// The size of the header: magic, version and length of the remainder.
-pub(crate) const HEAD_BYTES: usize = 8;
+pub(crate) const HEADER_BYTES: usize = 8;
 /// The maximum number of bytes after the header.
 pub(crate) const BODY_BYTES_MAX: usize = 4096;
 const TEXT_BYTES_MAX: usize = 512;
@@ -49,7 +49,7 @@ impl Greeting {
         body.put_u64_le(self.endpoint);
         body.put_u8(self.class as u8);
         body.put_u32_le(self.address_hash);
-        with_checksum(GREETING, WIRE_VERSION, &body)
+        with_checksum(GREETING_MAGIC, WIRE_VERSION, &body)
     }
 
     pub(crate) fn decode(mut body: Bytes) -> Result<Self, Reason> {
@@ -84,7 +84,7 @@ impl HandshakeReply {
                 body.extend_from_slice(&text.as_bytes()[..text.len().min(TEXT_BYTES_MAX)]);
             }
         }
-        with_checksum(ANSWER, WIRE_VERSION, &body)
+        with_checksum(ANSWER_MAGIC, WIRE_VERSION, &body)
     }
 
     /// Decodes an answer. Rejections have the same format in every wire version, so their reason
@@ -114,22 +114,22 @@ pub(crate) fn check_version(theirs: u16) -> Result<(), Reason> {
 }
 
 /// Decodes a greeting's header into the wire version and the length of the remainder.
-pub(crate) fn greeting_head(head: [u8; HEAD_BYTES]) -> Result<(u16, usize), Reason> {
-    decode_head(GREETING, head)
+pub(crate) fn decode_greeting_header(header: [u8; HEADER_BYTES]) -> Result<(u16, usize), Reason> {
+    decode_header(GREETING_MAGIC, header)
 }
 
 /// Decodes an answer's header into the wire version and the length of the remainder.
-pub(crate) fn answer_head(head: [u8; HEAD_BYTES]) -> Result<(u16, usize), Reason> {
-    decode_head(ANSWER, head)
+pub(crate) fn decode_answer_header(header: [u8; HEADER_BYTES]) -> Result<(u16, usize), Reason> {
+    decode_header(ANSWER_MAGIC, header)
 }
 
 /// Verifies and strips the checksum at the end of `rest`, and returns the body.
-pub(crate) fn check_body(head: [u8; HEAD_BYTES], mut rest: Vec<u8>) -> Result<Bytes, Reason> {
+pub(crate) fn check_body(header: [u8; HEADER_BYTES], mut rest: Vec<u8>) -> Result<Bytes, Reason> {
     let body = rest
         .len()
         .checked_sub(CHECKSUM_BYTES)
         .ok_or(Reason::Foreign)?;
-    let checksum = crc32c::crc32c_append(crc32c::crc32c(&head), &rest[..body]);
+    let checksum = crc32c::crc32c_append(crc32c::crc32c(&header), &rest[..body]);
     if rest[body..] != checksum.to_le_bytes() {
         return Err(Reason::Corrupt("checksum mismatch in the handshake"));
     }
@@ -148,11 +148,11 @@ fn with_checksum(magic: [u8; 4], version: u16, body: &[u8]) -> Bytes {
     out.freeze()
 }
 
-fn decode_head(magic: [u8; 4], head: [u8; HEAD_BYTES]) -> Result<(u16, usize), Reason> {
-    let mut rest = &head[4..];
+fn decode_header(magic: [u8; 4], header: [u8; HEADER_BYTES]) -> Result<(u16, usize), Reason> {
+    let mut rest = &header[4..];
     let version = rest.get_u16_le();
     let length = usize::from(rest.get_u16_le());
-    if head[..4] != magic || length > BODY_BYTES_MAX {
+    if header[..4] != magic || length > BODY_BYTES_MAX {
         return Err(Reason::Foreign);
     }
     Ok((version, length))
@@ -164,7 +164,7 @@ mod tests {
 
     /// Returns the body of a handshake message, with the additional field of a later version.
     fn extended_body(message: &[u8]) -> Bytes {
-        let body = &message[HEAD_BYTES..message.len() - CHECKSUM_BYTES];
+        let body = &message[HEADER_BYTES..message.len() - CHECKSUM_BYTES];
         [body, b"new"].concat().into()
     }
 

@@ -45,7 +45,7 @@ impl Inbound {
 
     /// Records the greeting on `stream`, and closes the older connections with the same greeting.
     /// Their dialer has abandoned them, because it uses one connection for each address and class.
-    pub(crate) fn greeted(&self, stream: &Stream, greeting: Greeting) {
+    pub(crate) fn record_greeting(&self, stream: &Stream, greeting: Greeting) {
         for connection in self.live_connections().iter_mut() {
             if ptr::eq(connection.stream.as_ptr(), stream) {
                 connection.greeting = Some(greeting);

@@ -66,7 +66,7 @@ impl Keepalive {
 
 /// The acceptor's side of the check: a reader that acknowledges incoming data, and fails if the
 /// dialer stays silent.
-pub(crate) struct Acknowledging<'a, C> {
+pub(crate) struct AcknowledgingReader<'a, C> {
     stream: &'a Stream,
     /// The plaintext view of `stream`.
     channel: C,
@@ -77,7 +77,7 @@ pub(crate) struct Acknowledging<'a, C> {
     max_idle: Duration,
 }
 
-impl<'a, C> Acknowledging<'a, C> {
+impl<'a, C> AcknowledgingReader<'a, C> {
     pub(crate) fn new(stream: &'a Stream, channel: C, options: &Options) -> Self {
         let interval = options.stall_timeout / KEEPALIVES / 2;
         Self {
@@ -91,7 +91,7 @@ impl<'a, C> Acknowledging<'a, C> {
     }
 }
 
-impl<C: Read + Write> Read for Acknowledging<'_, C> {
+impl<C: Read + Write> Read for AcknowledgingReader<'_, C> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.idle >= self.max_idle {
             return Err(ErrorKind::ConnectionAborted.into());

@@ -170,7 +170,7 @@ impl Link {
     /// Moves queued frames into `batch`, up to a suitable size for one write. If the batch remains
     /// empty, senders may write directly again. Fails if the connection is broken or the link is
     /// stopped.
-    pub(crate) fn take(&self, batch: &mut VecDeque<Bytes>) -> io::Result<()> {
+    pub(crate) fn take_batch(&self, batch: &mut VecDeque<Bytes>) -> io::Result<()> {
         const COUNT_MAX: usize = 64;
         const BYTES_MAX: usize = 256 << 10;
         let state = &mut *self.state.lock();
@@ -194,7 +194,7 @@ impl Link {
     }
 
     /// Registers the socket of a dial, so that it is shut down if the link is stopped.
-    pub(crate) fn dialing(&self, stream: &Arc<Stream>) {
+    pub(crate) fn register_dial(&self, stream: &Arc<Stream>) {
         let mut state = self.state.lock();
         state.dialing = Arc::downgrade(stream);
         if state.is_stopped {
@@ -202,8 +202,8 @@ impl Link {
         }
     }
 
-    /// Stores a new connection. Senders may write to it after the next [`Link::take`].
-    pub(crate) fn connected(&self, connection: Connection) {
+    /// Stores a new connection. Senders may write to it after the next [`Link::take_batch`].
+    pub(crate) fn set_connection(&self, connection: Connection) {
         let mut state = self.state.lock();
         state.dialing = Weak::new();
         state.dial_now = false;
@@ -212,7 +212,7 @@ impl Link {
 
     /// Removes the broken connection. Drops any partially written frame, and the queued appends
     /// because their predecessors are lost. All other frames are kept.
-    pub(crate) fn disconnected(&self) {
+    pub(crate) fn clear_connection(&self) {
         let mut state = self.state.lock();
         state.connection = None;
         state.is_direct = false;
@@ -290,16 +290,16 @@ mod tests {
         let stream = std::net::TcpStream::connect(listener.local_addr().unwrap());
         let link = Link::new("peer", MessageClass::Bulk, usize::MAX);
         let link = link.unwrap();
-        link.connected(Connection {
+        link.set_connection(Connection {
             stream: Arc::new(stream.and_then(Stream::new).unwrap()),
             session: None,
         });
-        link.take(&mut VecDeque::new()).unwrap();
+        link.take_batch(&mut VecDeque::new()).unwrap();
         // This frame exceeds the socket buffers, and the other side never reads.
         link.send(frame(64 << 20, false)).unwrap();
         link.send(frame(100, false)).unwrap();
         assert_eq!(link.state.lock().queue.len(), 2);
-        link.disconnected();
+        link.clear_connection();
         assert_eq!(queued(&link), [100]);
     }
 

@@ -12,7 +12,7 @@ use crate::error::Failure;
 use crate::frame::Frames;
 use crate::handshake::read_greeting;
 use crate::hello::HandshakeReply;
-use crate::keepalive::Acknowledging;
+use crate::keepalive::AcknowledgingReader;
 use crate::shared::Shared;
 use crate::stream::Stream;
 use crate::{Reason, Side};
@@ -45,12 +45,12 @@ fn serve(stream: &Stream, mut channel: impl Read + Write, shared: &Shared) -> Re
             let _ = channel.write_all(&HandshakeReply::Rejected(reason.to_string()).encode());
         }
     })?;
-    shared.inbound.greeted(stream, greeting);
+    shared.inbound.record_greeting(stream, greeting);
     channel.write_all(&HandshakeReply::Welcome(shared.id).encode())?;
     // The peer may have just started, so links to it should not wait for their backoff.
     shared.dial_now();
 
-    let channel = Acknowledging::new(stream, channel, &shared.options);
+    let channel = AcknowledgingReader::new(stream, channel, &shared.options);
     let mut frames = Frames::new(channel, &shared.options);
     while let Some(payload) = frames.next()? {
         // An empty frame is a keepalive.

@@ -52,9 +52,9 @@ pub(crate) struct Shared {
     pub handler: Arc<dyn Handler>,
     pub peers: RwLock<BTreeMap<String, Peer>>,
     pub inbound: Inbound,
-    pub acceptor: Waker,
+    pub acceptor_waker: Waker,
     pub stopping: AtomicBool,
-    pub accepting: Mutex<Option<JoinHandle<()>>>,
+    pub acceptor_thread: Mutex<Option<JoinHandle<()>>>,
     pub threads: Mutex<Vec<JoinHandle<()>>>,
     pub reported: Mutex<Vec<(Instant, Rejection)>>,
 }

@@ -49,7 +49,7 @@ pub(crate) fn run(link: &Link, shared: &Shared) {
                     }
                     Err(error) => error,
                 };
-                link.disconnected();
+                link.clear_connection();
                 // A short-lived connection counts as a failure, to avoid a busy loop.
                 if started_at.elapsed() > MAX_BACKOFF {
                     backoff = Duration::ZERO;
@@ -124,10 +124,10 @@ fn serve(
     let mut keepalive = Keepalive::new(shared.options.stall_timeout + slack);
     let stream = Arc::clone(&connection.stream);
     let peer = stream.peer_addr()?;
-    link.connected(connection);
+    link.set_connection(connection);
     let mut batch = VecDeque::new();
     loop {
-        link.take(&mut batch)?;
+        link.take_batch(&mut batch)?;
         let timeout = keepalive.poll(link, &stream)?;
         let mut flags = PollFlags::IN;
         if !batch.is_empty() {

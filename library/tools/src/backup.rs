@@ -123,14 +123,14 @@ impl Backup {
         if Header::read(&mut input).ok() != Some(self.header) {
             return Err(RecoverError::Corrupt("the backup has changed".into()));
         }
-        restore_view(dir, restoration, StateOf(Some(input)), stager)
+        restore_view(dir, restoration, BackupState(Some(input)), stager)
     }
 }
 
 /// The state machine's part of an exported snapshot. It can be written only once.
-struct StateOf<R>(Option<R>);
+struct BackupState<R>(Option<R>);
 
-impl<R: Read + Send + 'static> Snapshot for StateOf<R> {
+impl<R: Read + Send + 'static> Snapshot for BackupState<R> {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         let input = self.0.take().expect("state should be written only once");
         read_with(input, |state| io::copy(state, out)).map(drop)

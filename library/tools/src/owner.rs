@@ -15,7 +15,7 @@ pub fn preserve_owner<T, E: From<io::Error>>(
     work: impl FnOnce() -> Result<T, E>,
 ) -> Result<T, E> {
     #[cfg(unix)]
-    if let Some(tree) = unix::Tree::of(dir) {
+    if let Some(tree) = unix::Tree::new(dir) {
         let result = work();
         let changed = tree.restore_owner();
         return result.and_then(|value| Ok(changed.map(|()| value)?));
@@ -40,7 +40,7 @@ mod unix {
     }
 
     impl Tree {
-        pub fn of(dir: &Path) -> Option<Self> {
+        pub fn new(dir: &Path) -> Option<Self> {
             let dir = PathBuf::from_iter(path::absolute(dir).ok()?.components());
             let owner = dir.ancestors().find_map(|path| path.metadata().ok())?;
             let missing = dir.ancestors().take_while(|path| !path.exists()).last();

@@ -249,7 +249,7 @@ impl LockedDirectory {
         let base = ahead.as_ref().unwrap_or(&restored.base).position;
         let last = match &ahead {
             Some(base) => base.position,
-            None => last(&restored),
+            None => last_position(&restored),
         };
         let survivor = Survivor {
             replica: identity.replica,
@@ -443,9 +443,9 @@ fn newest_snapshot(
     }
 }
 
-fn last(log: &Restored) -> LogId {
-    let run = log.terms.last().unwrap_or(&log.base.position);
-    LogId::new(log.last, run.term)
+fn last_position(log: &Restored) -> LogId {
+    let first_of_term = log.terms.last().unwrap_or(&log.base.position);
+    LogId::new(log.last, first_of_term.term)
 }
 
 /// Creates an entry that has no proposer.

@@ -65,12 +65,12 @@ fn encode_write(write: &Write, body: usize, out: &mut BytesMut) -> Vec<Run> {
         encode_entry(entry, out);
         let offset = frame_start - body;
         let bytes = out.len() - frame_start;
-        extend(&mut runs, entry.position.index, offset, bytes);
+        add_to_runs(&mut runs, entry.position.index, offset, bytes);
     }
     runs
 }
 
-fn extend(runs: &mut Vec<Run>, index: u64, offset: usize, bytes: usize) {
+fn add_to_runs(runs: &mut Vec<Run>, index: u64, offset: usize, bytes: usize) {
     match runs.last_mut() {
         Some(run) if (run.span.bytes as usize) < RUN_BYTES => {
             run.count += 1;
@@ -152,7 +152,7 @@ fn decode_write(input: &mut Bytes, total: usize) -> Result<(Write, Vec<Run>), De
         let invalid = || DecodeError::Invalid("an entry does not match its checksum".into());
         let entry = decode_entry(input).ok_or_else(invalid)?;
         let bytes = total - input.len() - offset;
-        extend(&mut runs, entry.position.index, offset, bytes);
+        add_to_runs(&mut runs, entry.position.index, offset, bytes);
         entries.push(entry);
     }
     let write = Write {

@@ -123,8 +123,8 @@ pub(crate) fn check_unlisted(dir: Dir<'_>, number: u64, directory_id: u64) -> Re
     let file = dir.open_file(&segment_name(number))?;
     if read_header(&file, number, directory_id)?.is_some() {
         let path = file.path().display();
-        let what = format!("the manifest does not list {path}, which contains data");
-        return Err(Corruption::new(dir.join(manifest::NAME), 0, what).into());
+        let reason = format!("the manifest does not list {path}, which contains data");
+        return Err(Corruption::new(dir.join(manifest::NAME), 0, reason).into());
     }
     Ok(())
 }

@@ -24,11 +24,11 @@ pub struct Corruption {
 }
 
 impl Corruption {
-    pub(crate) fn new(file: impl Into<PathBuf>, offset: u64, what: impl Into<String>) -> Self {
+    pub(crate) fn new(file: impl Into<PathBuf>, offset: u64, reason: impl Into<String>) -> Self {
         Self {
             file: file.into(),
             offset,
-            what: what.into(),
+            what: reason.into(),
         }
     }
 }

@@ -190,11 +190,7 @@ impl LogState {
     /// is safe to store first if it matches a log entry that none of the writes replaces. The hard
     /// state is left unchanged, because a newer hard state may mark entries as committed before
     /// they are stored.
-    pub(crate) fn write_that_frees_a_segment(
-        &self,
-        writes: &[&Write],
-        active: u64,
-    ) -> Option<Write> {
+    pub(crate) fn compaction_write(&self, writes: &[&Write], active: u64) -> Option<Write> {
         let first_entries = writes.iter().filter_map(|write| write.entries.first());
         let first_new = first_entries.map(|entry| entry.position.index).min();
         let bases = writes.iter().filter_map(|write| write.base.as_deref());

@@ -72,16 +72,16 @@ pub(crate) struct MaintenanceState {
 /// The reason why a segment could not be preallocated.
 enum PrepareError {
     /// The disk is full, or too many files are open. Nothing has changed, so a retry may succeed.
-    Full,
+    OutOfResources,
     /// An operation failed, leaving the disk in an unknown state.
     Failed(IoError),
 }
 
 impl PrepareError {
     /// Classifies the error of an operation that is safe to repeat after a lack of resources.
-    fn of_repeatable(error: IoError) -> Self {
+    fn classify(error: IoError) -> Self {
         if error.is_full() || error.is_out_of_files() {
-            Self::Full
+            Self::OutOfResources
         } else {
             Self::Failed(error)
         }
@@ -288,7 +288,7 @@ impl Shared {
                 self.low_space.store(false, Ordering::Relaxed);
                 Ok(true)
             }
-            Err(PrepareError::Full) => {
+            Err(PrepareError::OutOfResources) => {
                 self.low_space.store(true, Ordering::Relaxed);
                 Ok(false)
             }
@@ -323,7 +323,7 @@ impl Shared {
                 // call can retry. The exception is a new file that replaced a smaller spare segment
                 // with the same number. In that case, a retry is not possible, because the rename
                 // has removed the file that the manifest lists.
-                PrepareError::Full
+                PrepareError::OutOfResources
             } else {
                 PrepareError::Failed(error)
             }
@@ -362,7 +362,7 @@ impl Shared {
                 bytes,
             }));
         }
-        Err(PrepareError::of_repeatable(error))
+        Err(PrepareError::classify(error))
     }
 
     /// Returns the size of the next segment. Segments start small and double until they reach the
@@ -407,7 +407,7 @@ impl Shared {
             .min(planned);
         let mut bytes = match self.usable_bytes() {
             Some(free) if free < min_bytes && self.options.leaves_room => {
-                return Err(PrepareError::Full);
+                return Err(PrepareError::OutOfResources);
             }
             Some(free) if free < planned + LOW_SPACE_BYTES => min_bytes,
             Some(free) => (free / FREE_SPACE_DIVISOR)
@@ -421,11 +421,11 @@ impl Shared {
                 Err(error) if error.is_full() => {
                     self.discard(PREPARED_NAME);
                     if bytes == min_bytes {
-                        return Err(PrepareError::Full);
+                        return Err(PrepareError::OutOfResources);
                     }
                     bytes = (bytes / 2).max(min_bytes);
                 }
-                Err(error) => return Err(PrepareError::of_repeatable(error)),
+                Err(error) => return Err(PrepareError::classify(error)),
             }
         }
     }

@@ -89,7 +89,7 @@ impl Manifest {
     /// Loads the newest valid slot. The other slot may hold a torn update, which is safe to ignore
     /// because that update never completed.
     pub(crate) fn load(dir: Dir<'_>, directory_id: u64) -> Result<Self, Error> {
-        let corrupt = |what| Corruption::new(dir.join(NAME), 0, what);
+        let corrupt = |reason| Corruption::new(dir.join(NAME), 0, reason);
         let bytes = if_exists(dir.read_file(NAME, 2 * SLOT_BYTES))?
             .ok_or_else(|| corrupt("the file is missing"))?;
         let slot = bytes

@@ -148,8 +148,8 @@ fn read_run(segment: &Segment, run: &Run, stop: u64) -> Result<Vec<Entry>, Error
         let offset = run.span.offset + (filled - input.len()) as u64;
         let entry = decode_entry(&mut input).filter(|entry| entry.position.index == index);
         let Some(entry) = entry else {
-            let what = format!("entry {index} does not match its checksum");
-            return Err(segment.corruption(offset, what).into());
+            let reason = format!("entry {index} does not match its checksum");
+            return Err(segment.corruption(offset, reason).into());
         };
         entries.push(entry);
     }

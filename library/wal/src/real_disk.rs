@@ -40,7 +40,8 @@ impl Disk for RealDisk {
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(Arc::new(RealFile(private().truncate(true).open(path)?)))
+        let file = create_options().truncate(true).open(path)?;
+        Ok(Arc::new(RealFile(file)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -81,7 +82,7 @@ impl Disk for RealDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
-        let file = private().open(path)?;
+        let file = create_options().open(path)?;
         FileExt::try_lock(&file)?;
         Ok(Box::new(RealLock { file }))
     }
@@ -112,7 +113,7 @@ impl Disk for RealDisk {
 
 /// Returns options that open or create a file. A new file is accessible only to its owner, because
 /// other users may have access to the directory.
-fn private() -> OpenOptions {
+fn create_options() -> OpenOptions {
     let mut options = platform::private_file();
     options.read(true).write(true).create(true);
     options

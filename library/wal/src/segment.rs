@@ -23,8 +23,8 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    pub(crate) fn corruption(&self, offset: u64, what: impl Into<String>) -> Corruption {
-        Corruption::new(self.file.path(), offset, what)
+    pub(crate) fn corruption(&self, offset: u64, reason: impl Into<String>) -> Corruption {
+        Corruption::new(self.file.path(), offset, reason)
     }
 }
 

@@ -227,8 +227,7 @@ impl Wal {
     /// frees space would be queued after the writes that need the space.
     fn make_room(&mut self, writes: &[&Write]) -> Result<bool, Error> {
         let active = self.active.number;
-        let Some(write) = self.with_log(|log| log.write_that_frees_a_segment(writes, active))
-        else {
+        let Some(write) = self.with_log(|log| log.compaction_write(writes, active)) else {
             return Ok(false);
         };
         self.write_batch(&[&write], 0)?;
@@ -444,9 +443,9 @@ impl Drop for Wal {
 
 fn check_location(file: &File) -> Result<(), Error> {
     if !file.is_in_place()? {
-        let what = "the file or its directory was deleted, renamed or replaced while in use (if it \
-                    was renamed, move it back)";
-        return Err(Corruption::new(file.path(), 0, what).into());
+        let reason = "the file or its directory was deleted, renamed or replaced while in use (if \
+                      it was renamed, move it back)";
+        return Err(Corruption::new(file.path(), 0, reason).into());
     }
     Ok(())
 }

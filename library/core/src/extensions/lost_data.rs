@@ -151,7 +151,7 @@ impl Acknowledged {
     }
 
     /// Records the sender of a message, and returns whether the follower has restarted.
-    pub(crate) fn is_new_process(&mut self, process: u64) -> bool {
+    pub(crate) fn record_process(&mut self, process: u64) -> bool {
         let previous = self.process.replace(process);
         previous.is_some_and(|previous| previous != process)
     }

@@ -100,7 +100,7 @@ pub(crate) fn check_successor(
 ) -> Result<(), ChangeError> {
     let discarded = peers.values().map(|peer| peer.compaction.0);
     let discarded = discarded.max().unwrap_or(Index::ZERO);
-    let full = |members: &Membership| -> Vec<MemberId> {
+    let full_replicas = |members: &Membership| -> Vec<MemberId> {
         let voters = members.voting_ids();
         voters.filter(|id| members.may_lead(*id)).collect()
     };
@@ -108,8 +108,8 @@ pub(crate) fn check_successor(
         let is_ready = |id: &&MemberId| has_caught_up(server, peers, **id, discarded.max(index));
         full.iter().filter(is_ready).count()
     };
-    let before = full(server.membership());
-    let after = full(next);
+    let before = full_replicas(server.membership());
+    let after = full_replicas(next);
     let needed = after
         .len()
         .min(count_ready(&before, Index::ZERO))

@@ -141,8 +141,8 @@ impl Raft {
     /// Continues the work that was waiting for the writes up to `write` to become durable.
     pub(crate) fn handle_synced(&mut self, write: WriteId) {
         let server = &mut self.server;
-        server.disk.synced(write, server.now);
-        server.log.synced(write);
+        server.disk.record_synced(write, server.now);
+        server.log.record_synced(write);
         let replies = server.outbox.release(write, server.current_term);
         server.out.messages.extend(replies);
         self.lost_data.report_divergence(server); // Extension

@@ -102,7 +102,7 @@ impl Model {
         new.into_iter().map(|(_, entry)| entry).collect()
     }
 
-    fn synced(&mut self, write_id: u64) {
+    fn record_synced(&mut self, write_id: u64) {
         for (write, ids) in &self.writes {
             if *write <= write_id {
                 self.durable.extend(ids);
@@ -182,8 +182,8 @@ impl Pair {
             }
             8 => {
                 let write_id = self.random.below(self.last_write + 1);
-                self.log.synced(WriteId(write_id));
-                self.model.synced(write_id);
+                self.log.record_synced(WriteId(write_id));
+                self.model.record_synced(write_id);
             }
             _ => {
                 let bytes = self.random.below(400);
@@ -261,13 +261,13 @@ fn sync_of_overwritten_entries_is_ignored() {
     log.truncate(Index(2));
     log.append(entry(2, 2, 0));
     log.take_unwritten(WriteId(2));
-    log.synced(WriteId(1));
+    log.record_synced(WriteId(1));
     assert_eq!(
         log.durable_index().0,
         1,
         "entries 2 and 3 of the first write were removed"
     );
-    log.synced(WriteId(2));
+    log.record_synced(WriteId(2));
     assert_eq!(log.durable_index().0, 2);
 }
 
@@ -278,7 +278,7 @@ fn conflicting_snapshot_invalidates_pending_writes() {
     log.begin_after(&base_at(2, 3));
     assert_eq!(log.last(), LogId::new(2, 3));
     log.append(entry(3, 3, 0));
-    log.synced(WriteId(1));
+    log.record_synced(WriteId(1));
     assert_eq!(
         log.durable_index().0,
         2,
@@ -344,7 +344,7 @@ fn latest_timestamp_survives_eviction() {
         ..entry(1, 1, 0)
     });
     log.take_unwritten(WriteId(1));
-    log.synced(WriteId(1));
+    log.record_synced(WriteId(1));
     log.shrink_cache(0, Index(1));
     assert_eq!((log.cached_from().0, log.next_time(0)), (2, 7));
     log.begin_after(&base_at(1, 1));
@@ -389,7 +389,7 @@ fn syncs_can_be_reported_in_any_order() {
     log.append(entry(3, 1, 0));
     log.take_unwritten(WriteId(3));
     for (write, durable) in [(2, 2), (1, 2), (3, 3), (2, 3)] {
-        log.synced(WriteId(write));
+        log.record_synced(WriteId(write));
         assert_eq!(log.durable_index().0, durable, "after write {write}");
     }
 }

@@ -31,7 +31,7 @@ impl Raft {
         };
         server.report(RaftEvent::SteppedDown(reason));
         let delay = self.failed_terms.campaign_delay(server, peers);
-        self.check_own_removal();
+        self.report_own_removal();
         self.become_follower(self.server.current_term, None);
         self.server.election_timer.postpone(delay);
     }

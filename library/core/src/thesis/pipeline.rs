@@ -248,7 +248,7 @@ impl Leader {
         peer.pipeline.fetching = None;
         if !entries.is_empty() {
             // The log may have changed during the read.
-            if server.log.has_all(&entries) {
+            if server.log.contains_all(&entries) {
                 peer.send_entries(server, to, entries);
             }
         } else if peer.next_index <= server.last_applied {
@@ -276,10 +276,11 @@ impl Leader {
         let Some(peer) = self.peers.get_mut(&id) else {
             return;
         };
-        if peer.acknowledged.is_new_process(process) {
+        let has_restarted = peer.acknowledged.record_process(process);
+        if has_restarted {
             *peer = Progress {
                 acknowledged: peer.acknowledged,
-                ..Progress::new(server.log.last_index(), peer.link.restarted())
+                ..Progress::new(server.log.last_index(), peer.link.after_restart())
             };
         }
     }

@@ -137,8 +137,8 @@ impl Leader {
             return;
         };
         let peer = self.peers.get(&attempt.to);
-        let has_all = peer.is_some_and(|peer| peer.match_index == server.log.last_index());
-        if has_all && !attempt.is_sent {
+        let has_entire_log = peer.is_some_and(|peer| peer.match_index == server.log.last_index());
+        if has_entire_log && !attempt.is_sent {
             attempt.is_sent = true;
             self.transfer.last_target = Some(attempt.to);
             server.send(attempt.to, Body::TimeoutNow);

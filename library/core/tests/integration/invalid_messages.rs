@@ -318,9 +318,9 @@ fn invalid_membership_is_not_appended() {
 }
 
 /// A generator of random messages whose numbers are correct, off by one, or extreme.
-struct Any(fastrand::Rng);
+struct Generator(fastrand::Rng);
 
-impl Any {
+impl Generator {
     fn below(&mut self, bound: u64) -> u64 {
         self.0.u64(..bound)
     }
@@ -475,15 +475,15 @@ impl Any {
 fn no_message_causes_a_panic() {
     let mut steps_by_state = [0; 3];
     for seed in 1..=1_500_u64 {
-        let mut any = Any(fastrand::Rng::with_seed(seed));
+        let mut generator = Generator(fastrand::Rng::with_seed(seed));
         let mut replica = match seed % 3 {
             0 => TestReplica::new(),
             1 => TestReplica::following(),
             _ => TestReplica::leading(),
         };
         for ticket in 0..60 {
-            replica.now += any.below(SECOND / 20);
-            match any.below(8) {
+            replica.now += generator.below(SECOND / 20);
+            match generator.below(8) {
                 0 => replica.step(Input::Wake),
                 1 => replica.step(Input::Propose {
                     number: ticket,
@@ -492,12 +492,12 @@ fn no_message_causes_a_panic() {
                 2 => replica.step(Input::Read(ticket)),
                 _ => {
                     let received = replica.sent.pop();
-                    let body = any.body(&replica.raft, received.as_ref());
+                    let body = generator.body(&replica.raft, received.as_ref());
                     // Raise the term slowly. Otherwise, the first message would raise it so far
                     // that all later messages would be stale.
-                    let term = (replica.raft.term() + 1).saturating_sub(any.below(5) / 2);
-                    let mut message = message(2 + any.below(2), term, body);
-                    message.process += u64::from(any.below(10) == 0);
+                    let term = (replica.raft.term() + 1).saturating_sub(generator.below(5) / 2);
+                    let mut message = message(2 + generator.below(2), term, body);
+                    message.process += u64::from(generator.below(10) == 0);
                     replica.step(Input::Message(message.into()));
                 }
             }

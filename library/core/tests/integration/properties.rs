@@ -23,12 +23,12 @@ fn replica(id: u64, terms: &[u64], now: Now) -> Raft {
 }
 
 fn replica_of(config: Config, terms: &[u64], now: Now) -> Raft {
-    let mut runs: Vec<LogId> = Vec::new();
+    let mut term_starts: Vec<LogId> = Vec::new();
     let mut tail = Vec::new();
     for (&term, index) in terms.iter().zip(1..) {
         let position = LogId::new(index, term);
-        if runs.last().is_none_or(|run| run.term < term) {
-            runs.push(position);
+        if term_starts.last().is_none_or(|first| first.term < term) {
+            term_starts.push(position);
         }
         tail.push(Entry {
             position,
@@ -49,7 +49,7 @@ fn replica_of(config: Config, terms: &[u64], now: Now) -> Raft {
             membership: voters(1..=3),
             ..SnapshotMeta::default()
         },
-        terms: runs,
+        terms: term_starts,
         last: terms.len() as u64,
         memberships: Vec::new(),
         tail,
@@ -154,10 +154,10 @@ fn converge(mut first: Raft, mut second: Raft, mut messages: Vec<Message>, now: 
     rounds
 }
 
-/// Returns the entry terms of a log that spans `runs` terms with `length` entries per term. The
+/// Returns the entry terms of a log that spans `count` terms with `length` entries per term. The
 /// terms are `first`, `first + 2`, and so on.
-fn runs(first: u64, runs: u64, length: u64) -> Vec<u64> {
-    (0..runs * length)
+fn alternating_terms(first: u64, count: u64, length: u64) -> Vec<u64> {
+    (0..count * length)
         .map(|offset| first + 2 * (offset / length))
         .collect()
 }
@@ -167,8 +167,8 @@ fn diverged_logs_converge_in_one_round_per_term() {
     for count in [1, 7, 50, 200] {
         let length = 10_000 / count;
         // Both logs have 10,000 entries, and no term in common.
-        let leader = runs(2, count, length);
-        let follower = runs(1, count, length);
+        let leader = alternating_terms(2, count, length);
+        let follower = alternating_terms(1, count, length);
         let rounds = rounds_to_converge(&leader, &follower);
         assert!(
             rounds as u64 <= count + 2,
@@ -192,8 +192,8 @@ fn one_probe_finds_the_match_in_shorter_or_longer_log() {
 /// A stale rejection never lowers the match index, and the logs still converge.
 #[test]
 fn stale_rejection_never_lowers_match_index() {
-    let leader = runs(2, 9, 3);
-    let follower = runs(1, 9, 3);
+    let leader = alternating_terms(2, 9, 3);
+    let follower = alternating_terms(1, 9, 3);
     // Each message has one entry, so many messages are in flight when the rejections arrive.
     let config = Config {
         max_message_bytes: 1,
@@ -413,7 +413,7 @@ fn pending_apply_batches_are_bounded() {
         // Replica 2 and the disk are fast. Only the state machine is slow.
         loop {
             for message in std::mem::take(&mut waiting) {
-                if let Some(reply) = acknowledged(&message) {
+                if let Some(reply) = acknowledgment_of(&message) {
                     raft.step(now, Input::Message(reply.into()));
                 }
             }
@@ -436,7 +436,7 @@ fn pending_apply_batches_are_bounded() {
 }
 
 /// Returns the reply of replica 2 to an AppendEntries.
-fn acknowledged(message: &Message) -> Option<Message> {
+fn acknowledgment_of(message: &Message) -> Option<Message> {
     let Body::AppendEntries(append) = &message.body else {
         return None;
     };

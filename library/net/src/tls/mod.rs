@@ -221,16 +221,22 @@ impl Session {
 
     /// Returns a reader for the acceptor's reply, which is the only data that a dialer decrypts.
     pub(crate) fn reader<'a>(&'a mut self, stream: &'a Stream) -> impl Read + 'a {
-        Decrypting(&mut self.0, stream)
+        DecryptingReader {
+            connection: &mut self.0,
+            stream,
+        }
     }
 }
 
-struct Decrypting<'a>(&'a mut ClientConnection, &'a Stream);
+struct DecryptingReader<'a> {
+    connection: &'a mut ClientConnection,
+    stream: &'a Stream,
+}
 
-impl Read for Decrypting<'_> {
+impl Read for DecryptingReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         // In TLS 1.3, the rejection of a client certificate arrives after the handshake.
-        let mut plaintext = rustls::Stream::new(self.0, &mut self.1);
+        let mut plaintext = rustls::Stream::new(self.connection, &mut self.stream);
         plaintext.read(buffer).map_err(with_hint)
     }
 }

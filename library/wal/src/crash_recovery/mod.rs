@@ -175,8 +175,8 @@ impl Scan {
                 // A segment is only preallocated after the first write to its predecessor is
                 // synced.
                 None if recorded_end.is_some() || spare.is_some() => {
-                    let what = "the segment is empty, but a later segment exists";
-                    return Err(segment.corruption(0, what).into());
+                    let reason = "the segment is empty, but a later segment exists";
+                    return Err(segment.corruption(0, reason).into());
                 }
                 // The last segment's first write is torn, so the segment counts as unused.
                 None => {
@@ -232,8 +232,8 @@ impl Scan {
         is_oldest: bool,
     ) -> Result<SegmentEnd, Error> {
         if !is_oldest && header.chain != self.chain {
-            let what = "the segment does not continue the previous one";
-            return Err(segment.corruption(0, what).into());
+            let reason = "the segment does not continue the previous one";
+            return Err(segment.corruption(0, reason).into());
         }
         let mut batches = Batches::new(segment, self.directory_id, header.chain, recorded_end);
         if is_oldest && self.skipped_bytes > 0 {
@@ -243,7 +243,7 @@ impl Scan {
         for batch in &mut batches {
             let batch = batch?;
             self.replay(&batch, segment.number, is_oldest)
-                .map_err(|what| segment.corruption(batch.offset, what))?;
+                .map_err(|reason| segment.corruption(batch.offset, reason))?;
             last_batch = Some(batch);
         }
         self.chain = batches.chain_end();
@@ -287,8 +287,8 @@ impl Scan {
         let front = self.log.runs.front();
         let is_covered = front.is_some_and(|run| run.first <= first);
         if self.log.last >= first && !is_covered {
-            let what = format!("entries starting at {first} are missing from the segments");
-            return Err(active.corruption(0, what).into());
+            let reason = format!("entries starting at {first} are missing from the segments");
+            return Err(active.corruption(0, reason).into());
         }
         Ok(())
     }
@@ -324,8 +324,8 @@ fn open_segments(
             None if segment.number == listed.last => spare = Some(segment),
             // A later segment proves that this header was synced.
             None => {
-                let what = "the header is missing, but a later segment exists";
-                return Err(segment.corruption(0, what).into());
+                let reason = "the header is missing, but a later segment exists";
+                return Err(segment.corruption(0, reason).into());
             }
         }
     }
@@ -341,11 +341,11 @@ fn open_segment(
     let name = segment_name(number);
     let Some(file) = if_exists(dir.open_file(&name))? else {
         let manifest = dir.join(manifest::NAME);
-        let what = format!(
+        let reason = format!(
             "the segment is missing, but {} lists it",
             manifest.display()
         );
-        return Err(Corruption::new(dir.join(&name), 0, what).into());
+        return Err(Corruption::new(dir.join(&name), 0, reason).into());
     };
     let bytes = file.length()?;
     let header = read_header(&file, number, directory_id)?;
@@ -375,8 +375,8 @@ pub(crate) fn check_length(
     recorded: u64,
 ) -> Result<(), Corruption> {
     if length < recorded {
-        let what = format!("the file was truncated; expected at least {recorded} bytes");
-        return Err(segment.corruption(length, what));
+        let reason = format!("the file was truncated; expected at least {recorded} bytes");
+        return Err(segment.corruption(length, reason));
     }
     Ok(())
 }
@@ -388,6 +388,6 @@ fn check_checkpoint(dir: Dir<'_>, end: LogOffset, checkpoint: LogOffset) -> Resu
     };
     let file = dir.join(&segment_name(checkpoint.segment));
     let synced = checkpoint.offset;
-    let what = format!("valid data ends here, but the file was synced up to byte {synced}");
-    Err(Corruption::new(file, offset, what))
+    let reason = format!("valid data ends here, but the file was synced up to byte {synced}");
+    Err(Corruption::new(file, offset, reason))
 }

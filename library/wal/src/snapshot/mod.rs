@@ -211,8 +211,8 @@ impl SnapshotStore {
         let mut reader = self.read(position)?;
         let found = reader.base().position;
         if found != position {
-            let what = format!("the snapshot is at {found}, expected {position}");
-            return Err(Corruption::new(reader.file.path(), 0, what).into());
+            let reason = format!("the snapshot is at {found}, expected {position}");
+            return Err(Corruption::new(reader.file.path(), 0, reason).into());
         }
         reader.check()?;
         Ok(reader)

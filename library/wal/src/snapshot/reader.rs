@@ -28,7 +28,7 @@ littleraft_core::impl_debug!(SnapshotReader { file, base });
 
 impl SnapshotReader {
     pub(super) fn new(file: File, directory_id: u64) -> Result<Self, Error> {
-        let corrupt = |offset, what: String| Corruption::new(file.path(), offset, what);
+        let corrupt = |offset, reason: String| Corruption::new(file.path(), offset, reason);
         let end = file.length()?.saturating_sub(Trailer::PADDED_BYTES as u64);
         let trailer = Trailer::from_record(&file.read_vec(end, Trailer::PADDED_BYTES)?)
             .map_err(|error| corrupt(end, format!("invalid snapshot trailer: {error}")))?;
@@ -134,8 +134,8 @@ impl Read for SnapshotReader {
         let is_corrupt =
             self.checksummed_bytes == self.length && self.running_checksum != self.checksum;
         if is_corrupt || count < wanted {
-            let what = format!("snapshot {} is corrupt", self.file.path().display());
-            return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+            let reason = format!("snapshot {} is corrupt", self.file.path().display());
+            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
         Ok(count)
     }

@@ -100,13 +100,13 @@ fn quorum_advanced_at(server: &Server, peers: &Peers, term_start: Index) -> Inst
     // Count the leader toward the quorum, except when its disk lacks the next entry and the
     // followers form a quorum on their own. The exception exists because a different leader would
     // then be able to commit.
-    let counts = server.log.durable_index() >= next || !followers_form_quorum(server, peers);
-    let own = if counts { now } else { Instant::ZERO };
+    let leader_counts = server.log.durable_index() >= next || !followers_form_quorum(server, peers);
+    let own = if leader_counts { now } else { Instant::ZERO };
     reached_by_quorum(server, peers, own, |peer| {
         if peer.match_index >= next {
             now
-        } else if counts {
-            peer.link.receiving_at()
+        } else if leader_counts {
+            peer.link.assumed_progress_at()
         } else {
             // A stalled disk may also have stopped the transfer, so assume no progress.
             peer.link.advanced_at().unwrap_or(Instant::ZERO)

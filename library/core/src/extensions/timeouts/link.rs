@@ -57,7 +57,7 @@ impl Link {
     }
 
     /// Returns the link after the follower has restarted. Its round trips remain valid.
-    pub(crate) fn restarted(&self) -> Self {
+    pub(crate) fn after_restart(&self) -> Self {
         Self {
             estimator: self.estimator,
             last_contact: self.last_contact,
@@ -90,9 +90,10 @@ impl Link {
             self.estimator.raise(now, sent_at, server.config.timing);
             self.estimator
                 .lower(now, sent_at, sent_at - self.confirmed_at);
-            let transfer = self.transfer_until - now;
-            let explained = self.estimator.estimate().min(transfer);
-            self.allowance.adopt(explained, sent_at - self.confirmed_at);
+            // The data in flight accounts for at most its remaining transfer time.
+            let transfer_delay = self.estimator.estimate().min(self.transfer_until - now);
+            self.allowance
+                .adopt(transfer_delay, sent_at - self.confirmed_at);
             self.confirmed_at = sent_at;
         }
         self.last_contact = now;
@@ -158,7 +159,7 @@ impl Link {
     }
 
     /// Returns the last time at which the follower may have been receiving data.
-    pub(crate) fn receiving_at(&self) -> Instant {
+    pub(crate) fn assumed_progress_at(&self) -> Instant {
         self.transfer_until.min(self.last_contact)
     }
 

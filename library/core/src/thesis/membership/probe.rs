@@ -70,7 +70,7 @@ impl Leader {
         let peers = voters.iter().filter_map(|id| self.peers.get(id));
         let lagging = peers.filter(|peer| peer.match_index < probe.index);
         probe.progress_at = lagging
-            .map(|peer| peer.link.progress_at().max(peer.link.receiving_at()))
+            .map(|peer| peer.link.progress_at().max(peer.link.assumed_progress_at()))
             .fold(probe.progress_at, Instant::max);
         if now >= probe.progress_at + timeout {
             return Err(error);

@@ -22,7 +22,7 @@ impl Raft {
     }
 
     /// Checks whether the log contains this leader's removal.
-    pub(crate) fn check_own_removal(&mut self) {
+    pub(crate) fn report_own_removal(&mut self) {
         if self.is_removal_committed(self.server.config.id) {
             let committed = self.server.log.position_at(self.server.commit_index);
             self.handle_removed(committed, false);
