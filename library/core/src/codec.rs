@@ -20,6 +20,11 @@ use minicbor::data::Type;
 use minicbor::decode::{self, Decode, Decoder};
 use minicbor::encode::{self, Encode, Encoder, Write};
 
+/// The maximum encoded size of a `u64`.
+pub(crate) const U64_BYTES_MAX: usize = 9;
+/// The maximum encoded size of a `LogId` or a `MemberId`, each an array of two `u64`.
+pub(crate) const ID_BYTES_MAX: usize = 1 + 2 * U64_BYTES_MAX;
+
 /// Converts a message, an entry or another value to and from bytes.
 ///
 /// Decoding never panics, and its time and memory are at most proportional to the input's length.

@@ -120,8 +120,10 @@ impl Raft {
         let server = &self.server;
         let votes = |membership: &Membership| {
             membership.members.iter().any(|own| {
-                [own.role, own.next_role] == [Some(Role::Voter); 2]
-                    && [own.member_id(), own.next_member_id()] == [server.config.id; 2]
+                own.role == Some(Role::Voter)
+                    && own.next_role == Some(Role::Voter)
+                    && own.member_id() == server.config.id
+                    && own.next_member_id() == server.config.id
             })
         };
         votes(server.log.membership_at(server.commit_index)) && votes(server.membership())

@@ -171,9 +171,9 @@ impl Log {
             terms: self.terms_before.clone(),
         };
         let later_terms = self.terms[1..].iter();
-        later_terms
-            .take_while(|first| first.index() <= index)
-            .for_each(|first| base.advance_to(*first));
+        for first in later_terms.take_while(|first| first.index() <= index) {
+            base.advance_to(*first);
+        }
         base.position = self.position_at(index);
         base.membership = self.membership_at(base.position.index()).clone();
         base

@@ -190,14 +190,16 @@ impl Membership {
     #[doc(hidden)]
     pub fn promotion(&self, learner: ReplicaId) -> Vec<Change> {
         let replaced = self.member(learner).and_then(|member| member.replaces);
-        let waits = |other: &&Member| {
-            other.id != learner && other.replaces.is_some_and(|_| other.replaces == replaced)
-        };
-        let others = self.members.iter().filter(waits);
-        let others = others.map(|other| Change::SetRole(other.id, Role::Learner));
-        let votes = Change::SetRole(learner, Role::Voter);
-        let leaves = replaced.map(Change::Remove);
-        [votes].into_iter().chain(others).chain(leaves).collect()
+        let mut changes = alloc::vec![Change::SetRole(learner, Role::Voter)];
+        if let Some(replaced) = replaced {
+            for other in &self.members {
+                if other.id != learner && other.replaces == Some(replaced) {
+                    changes.push(Change::SetRole(other.id, Role::Learner));
+                }
+            }
+            changes.push(Change::Remove(replaced));
+        }
+        changes
     }
 
     /// Returns the membership that follows a joint configuration (C_new in the paper).

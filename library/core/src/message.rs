@@ -189,8 +189,8 @@ impl Ping {
     fn bytes(&self) -> usize {
         self.source.len()
             + self.target.len()
-            + 19 * self.missing.len()
-            + 9 * self.address_hashes.len()
+            + codec::ID_BYTES_MAX * self.missing.len()
+            + codec::U64_BYTES_MAX * self.address_hashes.len()
     }
 }
 
@@ -500,11 +500,10 @@ impl Message {
             Body::JoinReply(reply) => reply.bytes(),
             Body::Ping(ping) => ping.bytes(),
             Body::Pong(ping, found) => {
-                ping.bytes()
-                    + found
-                        .iter()
-                        .map(|(_, address)| 25 + address.len())
-                        .sum::<usize>()
+                // Each pair also has an array header of 1 byte and a string header of up to 5.
+                let overhead = codec::ID_BYTES_MAX + 1 + 5;
+                let pairs = found.iter().map(|(_, address)| overhead + address.len());
+                ping.bytes() + pairs.sum::<usize>()
             }
             _ => 0,
         };

@@ -229,12 +229,15 @@ impl fmt::Display for ChangeError {
                 "the new voters have not confirmed in time that they can write; try again",
             ),
             Self::NoQuorum(absent) => {
-                let absent = absent.iter().map(|id| alloc::format!("replica {id}"));
+                let names: Vec<String> = absent
+                    .iter()
+                    .map(|id| alloc::format!("replica {id}"))
+                    .collect();
                 write!(
                     f,
                     "there would be no quorum without {} (unreachable, lagging or unable to \
                      write); repair or remove such members first",
-                    Vec::from_iter(absent).join(", ")
+                    names.join(", ")
                 )
             }
             Self::NoEligibleLeader => f.write_str(

@@ -4,6 +4,7 @@ use alloc::vec::Vec;
 
 use minicbor::{Decode, Encode};
 
+use crate::codec::ID_BYTES_MAX;
 use crate::types::PLAUSIBLE_MAX;
 use crate::{Index, LogId, Member, Membership};
 
@@ -48,7 +49,7 @@ impl SnapshotMeta {
     /// Returns the approximate encoded size in bytes.
     pub(crate) fn bytes(&self) -> usize {
         let members = self.membership.members.iter().map(Member::bytes);
-        members.sum::<usize>() + 19 * self.terms.len()
+        members.sum::<usize>() + ID_BYTES_MAX * self.terms.len()
     }
 
     /// Returns the position at `index`, or `None` if the snapshot does not include it or its term

@@ -25,7 +25,9 @@ fn scenarios_match_their_transcripts() {
 fn failure(path: &Path) -> Option<String> {
     let run = Run::new(&fs::read_to_string(path).expect("scenario should be readable"));
     let failure = run.failure()?;
-    if let (Some(text), Some(_)) = (run.updated_text(), env::var_os("UPDATE_SCENARIOS")) {
+    if env::var_os("UPDATE_SCENARIOS").is_some()
+        && let Some(text) = run.updated_text()
+    {
         fs::write(path, text).expect("scenario should be writable");
         return None;
     }

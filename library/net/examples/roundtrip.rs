@@ -5,6 +5,7 @@
 use std::error::Error;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -22,14 +23,13 @@ struct Player {
     tcp: OnceLock<Tcp>,
     peer: String,
     done: Option<mpsc::SyncSender<()>>,
-    remaining: std::sync::atomic::AtomicU32,
+    remaining: AtomicU32,
 }
 
 impl Handler for Player {
     fn deliver(&self, message: Message) {
-        use std::sync::atomic::Ordering::Relaxed;
         if let Some(done) = &self.done
-            && self.remaining.fetch_sub(1, Relaxed) == 1
+            && self.remaining.fetch_sub(1, Ordering::Relaxed) == 1
         {
             let _ = done.send(());
             return;
@@ -62,6 +62,7 @@ fn raw_pair() -> Result<TcpStream, Box<dyn Error>> {
     Ok(client)
 }
 
+/// Returns the time of one round trip in the median round, in microseconds.
 fn median(mut times: Vec<Duration>) -> f64 {
     times.sort();
     times[times.len() / 2].as_nanos() as f64 / 1000.0 / f64::from(TRIPS)
@@ -69,10 +70,8 @@ fn median(mut times: Vec<Duration>) -> f64 {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut raw = raw_pair()?;
-    let listeners = [1, 2].map(|_| Tcp::bind("127.0.0.1:0", Options::default()));
-    let [one, two] = listeners;
-    let one = one?;
-    let two = two?;
+    let one = Tcp::bind("127.0.0.1:0", Options::default())?;
+    let two = Tcp::bind("127.0.0.1:0", Options::default())?;
     let [first, second] = [&one, &two].map(|listener| listener.local_addr().to_string());
     let (done, is_done) = mpsc::sync_channel(1);
     let players = [player(second, Some(done)), player(first, None)];
@@ -102,9 +101,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             raw.read_exact(&mut bytes)?;
         }
         raw_times.push(start.elapsed());
-        players[0]
-            .remaining
-            .store(TRIPS, std::sync::atomic::Ordering::Relaxed);
+        players[0].remaining.store(TRIPS, Ordering::Relaxed);
         let start = Instant::now();
         players[0]
             .tcp

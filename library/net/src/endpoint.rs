@@ -137,9 +137,10 @@ impl Tcp {
     /// every 10 seconds after that.
     pub fn send(&self, address: &str, message: &Message) {
         let shared = &self.endpoint.shared;
-        match self.endpoint.send(address, message) {
-            Err(error) if !shared.is_stopping() => shared.handler.unreachable(address, &error),
-            _ => {}
+        if let Err(error) = self.endpoint.send(address, message)
+            && !shared.is_stopping()
+        {
+            shared.handler.unreachable(address, &error);
         }
     }
 
@@ -192,7 +193,9 @@ impl Endpoint {
         shared.acceptor_waker.wake();
         // Join the acceptor first, so that no connection is accepted after the others are closed.
         let acceptor = shared.acceptor_thread.lock().take();
-        acceptor.into_iter().for_each(join);
+        if let Some(acceptor) = acceptor {
+            join(acceptor);
+        }
         shared.inbound.close_all();
         let threads = std::mem::take(&mut *shared.threads.lock());
         threads.into_iter().for_each(join);

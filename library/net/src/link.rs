@@ -174,8 +174,9 @@ impl Link {
         const COUNT_MAX: usize = 64;
         const BYTES_MAX: usize = 256 << 10;
         let state = &mut *self.state.lock();
-        let (Some(connection), false) = (&mut state.connection, state.is_stopped) else {
-            return Err(ErrorKind::ConnectionReset.into());
+        let connection = match &mut state.connection {
+            Some(connection) if !state.is_stopped => connection,
+            _ => return Err(ErrorKind::ConnectionReset.into()),
         };
         let mut bytes: usize = batch.iter().map(Bytes::len).sum();
         while batch.is_empty() || (batch.len() < COUNT_MAX && bytes < BYTES_MAX) {
@@ -288,8 +289,7 @@ mod tests {
     fn partial_frame_is_dropped_on_disconnect() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = std::net::TcpStream::connect(listener.local_addr().unwrap());
-        let link = Link::new("peer", MessageClass::Bulk, usize::MAX);
-        let link = link.unwrap();
+        let link = Link::new("peer", MessageClass::Bulk, usize::MAX).unwrap();
         link.set_connection(Connection {
             stream: Arc::new(stream.and_then(Stream::new).unwrap()),
             session: None,
@@ -319,8 +319,7 @@ mod tests {
     /// sent.
     #[test]
     fn full_queue_drops_only_appends() {
-        let link = Link::new("peer", MessageClass::Bulk, 1000);
-        let link = link.unwrap();
+        let link = Link::new("peer", MessageClass::Bulk, 1000).unwrap();
         link.send(frame(400, true)).unwrap();
         link.send(frame(100, false)).unwrap();
         link.send(frame(400, true)).unwrap();

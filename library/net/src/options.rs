@@ -46,7 +46,7 @@ impl Default for Options {
             stall_timeout: Duration::from_secs(5),
             max_peers: 512,
             idle_timeout: Duration::from_secs(10),
-            resolve: |name| name.to_socket_addrs().map(Vec::from_iter),
+            resolve: |name| Ok(name.to_socket_addrs()?.collect()),
         }
     }
 }

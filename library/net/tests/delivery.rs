@@ -308,6 +308,6 @@ fn stalled_handshake_is_retried() {
     let address = silent_peer.local_addr().unwrap().to_string();
     one.send(&address, read(1, 2, 1));
     // The links for urgent and bulk messages each dial once, so a third connection is a retry.
-    let _silent = Vec::from_iter(silent_peer.incoming().take(3));
+    let _silent: Vec<_> = silent_peer.incoming().take(3).collect();
     one.recorder.wait_rejection("not completed in time");
 }

@@ -97,7 +97,7 @@ fn refused_connection_indicates_a_crash_only_after_the_peer_has_disconnected() {
     let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = proxy.local_addr().unwrap().to_string();
     one.send(&address, read(1, 2, 1));
-    let connections = Vec::from_iter(proxy.incoming().flatten().take(2));
+    let connections: Vec<TcpStream> = proxy.incoming().flatten().take(2).collect();
     drop(proxy);
     for client in &connections {
         let server = TcpStream::connect(&two.address).unwrap();
@@ -113,9 +113,10 @@ fn refused_connection_indicates_a_crash_only_after_the_peer_has_disconnected() {
         one.send(&address, append(1, 2, 1, Default::default()));
         two.recorder.with(|record| !record.messages.is_empty())
     });
-    connections
-        .iter()
-        .for_each(|stream| drop(stream.shutdown(Shutdown::Both)));
+    for stream in &connections {
+        // This fails only if the connection is already closed.
+        let _ = stream.shutdown(Shutdown::Both);
+    }
     one.wait_unreachable("refused", 8);
     assert_eq!(one.recorder.with(|record| record.crashed.len()), 0);
     drop(two);
@@ -129,7 +130,11 @@ fn refused_connection_indicates_a_crash_only_after_the_peer_has_disconnected() {
 fn reset_and_failed_lookup_indicate_no_crash() {
     let closing = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = closing.local_addr().unwrap().to_string();
-    thread::spawn(move || closing.incoming().for_each(drop));
+    thread::spawn(move || {
+        for connection in closing.incoming() {
+            drop(connection);
+        }
+    });
     let one = start(listen());
     one.send(&address, read(1, 2, 1));
     one.send("no port", read(1, 3, 1));

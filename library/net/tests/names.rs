@@ -65,7 +65,9 @@ fn repeat_until_received(sender: &Endpoint, name: &str, message: &Message, recip
 
 #[test]
 fn connection_follows_its_name_to_another_host() {
-    let [sender, old, new] = [(); 3].map(|()| endpoint());
+    let sender = endpoint();
+    let old = endpoint();
+    let new = endpoint();
     publish("stale:1", &[&old.address]);
     connect(&sender, "stale:1", &old);
     publish("stale:1", &[&new.address]);
@@ -76,7 +78,9 @@ fn connection_follows_its_name_to_another_host() {
 
 #[test]
 fn connection_is_kept_without_a_better_record() {
-    let [sender, peer, other] = [(); 3].map(|()| endpoint());
+    let sender = endpoint();
+    let peer = endpoint();
+    let other = endpoint();
     let changes = [
         ("down:1", vec![]),
         ("refused:1", vec!["127.0.0.1:1"]),
@@ -96,7 +100,9 @@ fn connection_is_kept_without_a_better_record() {
 
 #[test]
 fn joiner_tries_every_host_of_a_name() {
-    let [joiner, other_joiner, member] = [(); 3].map(|()| endpoint());
+    let joiner = endpoint();
+    let other_joiner = endpoint();
+    let member = endpoint();
     publish(
         "service:1",
         &[&joiner.address, &other_joiner.address, &member.address],
@@ -116,7 +122,8 @@ fn joiner_tries_every_host_of_a_name() {
 
 #[test]
 fn two_names_of_one_peer_keep_their_connections() {
-    let [sender, peer] = [(); 2].map(|()| endpoint());
+    let sender = endpoint();
+    let peer = endpoint();
     for name in ["first:1", "second:1"] {
         publish(name, &[&peer.address]);
         connect(&sender, name, &peer);

@@ -43,11 +43,11 @@ fn frame(payload: &[u8]) -> BytesMut {
     out
 }
 
-fn greeted(to: &Endpoint) -> TcpStream {
-    greeted_by(1, to)
+fn connect_and_greet(to: &Endpoint) -> TcpStream {
+    connect_as(1, to)
 }
 
-fn greeted_by(endpoint: u64, to: &Endpoint) -> TcpStream {
+fn connect_as(endpoint: u64, to: &Endpoint) -> TcpStream {
     let mut stream = TcpStream::connect(&to.address).unwrap();
     stream
         .write_all(&greeting_from(endpoint, WIRE_VERSION))
@@ -73,33 +73,40 @@ fn assert_closes(mut stream: TcpStream) {
     }
 }
 
-/// Returns the endpoint under test, and a well-behaved peer.
-fn host() -> (Endpoint, Endpoint) {
-    host_with(|_| {})
+struct Hosts {
+    /// The endpoint under test.
+    target: Endpoint,
+    /// A well-behaved peer.
+    peer: Endpoint,
 }
 
-fn host_with(change: fn(&mut Options)) -> (Endpoint, Endpoint) {
+fn start_hosts() -> Hosts {
+    start_hosts_with(|_| {})
+}
+
+fn start_hosts_with(change: fn(&mut Options)) -> Hosts {
     let mut options = Options {
         max_frame_bytes: 1 << 20,
         idle_timeout: NEVER,
         ..Options::default()
     };
     change(&mut options);
-    let two = listen_with(options);
-    let three = listen();
-    let two = start(two);
-    let three = start(three);
-    (two, three)
+    Hosts {
+        target: start(listen_with(options)),
+        peer: start(listen()),
+    }
 }
 
-fn assert_still_works((two, three): &(Endpoint, Endpoint)) {
+fn assert_still_works(Hosts { target, peer }: &Hosts) {
     let valid = read(3, 2, 99);
     // A message can be lost if its handshake times out.
     until("a valid message arrives", || {
-        three.send(&two.address, valid.clone());
-        two.recorder.with(|record| record.messages.contains(&valid))
+        peer.send(&target.address, valid.clone());
+        target
+            .recorder
+            .with(|record| record.messages.contains(&valid))
     });
-    let messages = two.recorder.with(|record| record.messages.clone());
+    let messages = target.recorder.with(|record| record.messages.clone());
     assert!(
         messages.iter().all(|message| *message == valid),
         "{messages:?}"
@@ -108,23 +115,24 @@ fn assert_still_works((two, three): &(Endpoint, Endpoint)) {
 
 #[test]
 fn documented_wire_format_is_accepted() {
-    let (two, _three) = host();
-    let mut stream = greeted(&two);
+    let hosts = start_hosts();
+    let mut stream = connect_and_greet(&hosts.target);
     let message = read(1, 2, 5);
     stream.write_all(&frame(&message.to_bytes())).unwrap();
-    assert_eq!(two.recorder.wait_messages(1), [message]);
+    assert_eq!(hosts.target.recorder.wait_messages(1), [message]);
 }
 
 #[test]
 fn garbage_greeting_closes_connection() {
-    let host = host();
-    let mut stream = TcpStream::connect(&host.0.address).unwrap();
+    let hosts = start_hosts();
+    let mut stream = TcpStream::connect(&hosts.target.address).unwrap();
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
     assert_closes(stream);
-    host.0
+    hosts
+        .target
         .recorder
         .wait_rejection("not a Little Raft handshake");
-    assert_still_works(&host);
+    assert_still_works(&hosts);
 }
 
 #[test]
@@ -137,12 +145,12 @@ fn oversized_or_corrupt_greeting_is_rejected() {
         (long, "not a Little Raft handshake"),
         (flipped, "checksum mismatch in the handshake"),
     ] {
-        let host = host();
-        let mut stream = TcpStream::connect(&host.0.address).unwrap();
+        let hosts = start_hosts();
+        let mut stream = TcpStream::connect(&hosts.target.address).unwrap();
         stream.write_all(&bytes).unwrap();
         assert_closes(stream);
-        host.0.recorder.wait_rejection(text);
-        assert_still_works(&host);
+        hosts.target.recorder.wait_rejection(text);
+        assert_still_works(&hosts);
     }
 }
 
@@ -158,44 +166,48 @@ fn invalid_frame_closes_only_its_connection() {
         (long, "exceeds the limit"),
         (frame(b"rubbish"), "cannot decode message"),
     ] {
-        let host = host();
-        let mut stream = greeted(&host.0);
+        let hosts = start_hosts();
+        let mut stream = connect_and_greet(&hosts.target);
         stream.write_all(&bytes).unwrap();
         assert_closes(stream);
-        host.0.recorder.wait_rejection(text);
-        assert_still_works(&host);
+        hosts.target.recorder.wait_rejection(text);
+        assert_still_works(&hosts);
     }
 }
 
 #[test]
 fn partial_greeting_and_frame_time_out() {
-    let host = host_with(|options| options.handshake_timeout = SHORT);
-    let mut stream = TcpStream::connect(&host.0.address).unwrap();
+    let hosts = start_hosts_with(|options| options.handshake_timeout = SHORT);
+    let mut stream = TcpStream::connect(&hosts.target.address).unwrap();
     stream.write_all(&greeting(WIRE_VERSION)[..12]).unwrap();
     assert_closes(stream);
-    host.0.recorder.wait_rejection("not completed in time");
-    assert_still_works(&host);
-    let host = host_with(|options| options.frame_timeout = SHORT);
-    let mut stream = greeted(&host.0);
+    hosts
+        .target
+        .recorder
+        .wait_rejection("not completed in time");
+    assert_still_works(&hosts);
+    let hosts = start_hosts_with(|options| options.frame_timeout = SHORT);
+    let mut stream = connect_and_greet(&hosts.target);
     stream.write_all(&frame(&[0; 900_000])[..30]).unwrap();
     assert_closes(stream);
-    host.0
+    hosts
+        .target
         .recorder
         .wait_rejection("waiting for the rest of a message");
-    assert_still_works(&host);
+    assert_still_works(&hosts);
 }
 
 #[test]
 fn slow_sender_times_out() {
-    let handshakes = host_with(|options| options.handshake_timeout = SHORT);
-    let frames = host_with(|options| options.frame_timeout = SHORT);
+    let handshakes = start_hosts_with(|options| options.handshake_timeout = SHORT);
+    let frames = start_hosts_with(|options| options.frame_timeout = SHORT);
     for (mut stream, bytes) in [
         (
-            TcpStream::connect(&handshakes.0.address).unwrap(),
+            TcpStream::connect(&handshakes.target.address).unwrap(),
             greeting(WIRE_VERSION),
         ),
-        (greeted(&frames.0), frame(&[0; 500])),
-        (greeted_by(2, &frames.0), frame(&[0; 500_000])),
+        (connect_and_greet(&frames.target), frame(&[0; 500])),
+        (connect_as(2, &frames.target), frame(&[0; 500_000])),
     ] {
         // This takes at most twenty seconds. A write fails once the other side has closed the
         // connection.
@@ -211,63 +223,63 @@ fn slow_sender_times_out() {
 
 #[test]
 fn concurrent_handshakes_are_limited() {
-    let host = host_with(|options| options.handshake_timeout = NEVER);
-    let connect = || TcpStream::connect(&host.0.address).unwrap();
-    let mut established = greeted(&host.0);
+    let hosts = start_hosts_with(|options| options.handshake_timeout = NEVER);
+    let connect = || TcpStream::connect(&hosts.target.address).unwrap();
+    let mut established = connect_and_greet(&hosts.target);
     let mut silent: Vec<_> = (0..64).map(|_| connect()).collect();
     assert_closes(connect());
-    host.0.recorder.wait_rejection("too many connections");
+    hosts.target.recorder.wait_rejection("too many connections");
 
     // The limit affects neither established connections nor the handshakes within it.
     established
         .write_all(&frame(&read(3, 2, 99).to_bytes()))
         .unwrap();
-    host.0.recorder.wait_messages(1);
+    hosts.target.recorder.wait_messages(1);
     silent[63]
         .write_all(&greeting_from(2, WIRE_VERSION))
         .unwrap();
     assert_accepted(&mut silent[63]);
-    greeted_by(3, &host.0);
+    connect_as(3, &hosts.target);
 }
 
 #[test]
 fn connections_are_limited() {
-    let host = host_with(|options| options.max_peers = 3);
-    let mut open = [1, 2, 3].map(|endpoint| greeted_by(endpoint, &host.0));
-    assert_closes(TcpStream::connect(&host.0.address).unwrap());
-    host.0.recorder.wait_rejection("too many connections");
+    let hosts = start_hosts_with(|options| options.max_peers = 3);
+    let mut open = [1, 2, 3].map(|endpoint| connect_as(endpoint, &hosts.target));
+    assert_closes(TcpStream::connect(&hosts.target.address).unwrap());
+    hosts.target.recorder.wait_rejection("too many connections");
     open[0]
         .write_all(&frame(&read(1, 2, 1).to_bytes()))
         .unwrap();
-    host.0.recorder.wait_messages(1);
+    hosts.target.recorder.wait_messages(1);
 }
 
 /// The dialer may have been unable to close the old connection, for example during a partition.
 #[test]
 fn new_connection_replaces_only_that_of_the_same_dialer() {
-    let (two, _three) = host();
-    let [old, other, new] = [1, 2, 1].map(|endpoint| greeted_by(endpoint, &two));
+    let hosts = start_hosts();
+    let [old, other, new] = [1, 2, 1].map(|endpoint| connect_as(endpoint, &hosts.target));
     assert_closes(old);
     for mut stream in [&other, &new] {
         stream.write_all(&frame(&read(1, 2, 1).to_bytes())).unwrap();
     }
-    two.recorder.wait_messages(2);
+    hosts.target.recorder.wait_messages(2);
 }
 
 /// The dialer's host may have failed without closing the connection.
 #[test]
 fn silent_connection_is_closed() {
-    let two = start(listen_with(Options {
+    let target = start(listen_with(Options {
         idle_timeout: SHORT,
         ..Options::default()
     }));
-    assert_closes(greeted(&two));
+    assert_closes(connect_and_greet(&target));
 }
 
 #[test]
 fn other_wire_version_is_rejected_with_reason() {
-    let (two, _three) = host();
-    let mut stream = TcpStream::connect(&two.address).unwrap();
+    let hosts = start_hosts();
+    let mut stream = TcpStream::connect(&hosts.target.address).unwrap();
     stream.write_all(&greeting(WIRE_VERSION + 1)).unwrap();
     let mut response = Vec::new();
     stream.read_to_end(&mut response).unwrap();
@@ -278,5 +290,5 @@ fn other_wire_version_is_rejected_with_reason() {
         WIRE_VERSION + 1
     );
     assert!(text.contains(&expected), "{text}");
-    two.recorder.wait_rejection(&expected);
+    hosts.target.recorder.wait_rejection(&expected);
 }

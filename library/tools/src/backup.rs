@@ -18,6 +18,8 @@ use crate::restore::{Restoration, restore_view};
 
 /// The start of the header. It is followed by five numbers in little-endian order.
 const MAGIC: &[u8] = b"Little Raft backup, format 1\n";
+/// The size of the header: the magic number, the five numbers and the checksum.
+const HEADER_BYTES: usize = MAGIC.len() + 5 * size_of::<u64>() + size_of::<u32>();
 
 /// Returns a backup of `replica`, which includes every command that was acknowledged before this
 /// call. Write it on a thread that may block.
@@ -155,7 +157,7 @@ impl Header {
     }
 
     fn read(input: &mut impl Read) -> io::Result<Self> {
-        let mut bytes = [0; MAGIC.len() + 5 * 8 + 4];
+        let mut bytes = [0; HEADER_BYTES];
         let length = io::copy(&mut input.take(bytes.len() as u64), &mut &mut bytes[..])?;
         let (numbers, _) = bytes[MAGIC.len()..].as_chunks();
         let number = |index: usize| u64::from_le_bytes(numbers[index]);
@@ -165,12 +167,14 @@ impl Header {
             position: LogId::new(number(2), number(3)),
             has_stager: number(4) != 0,
         };
-        let text = "the file is not a backup, or its header is corrupt or has another format";
         // A restore continues the log after this position, which must not overflow.
-        let is_plausible = number(2).max(number(3)) <= u64::MAX / 2;
-        let is_intact = is_plausible && header.encode() == bytes[..length as usize];
-        is_intact
-            .then_some(header)
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, text))
+        let is_plausible = header.position.index.max(header.position.term) <= u64::MAX / 2;
+        // Encoding the header again verifies its length, its magic number and its checksum.
+        let is_intact = header.encode() == bytes[..length as usize];
+        if !is_plausible || !is_intact {
+            let text = "the file is not a backup, or its header is corrupt or has another format";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
+        Ok(header)
     }
 }

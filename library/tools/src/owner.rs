@@ -17,9 +17,12 @@ pub fn preserve_owner<T, E: From<io::Error>>(
     #[cfg(unix)]
     if let Some(tree) = unix::Tree::new(dir) {
         let result = work();
-        let changed = tree.restore_owner();
-        return result.and_then(|value| Ok(changed.map(|()| value)?));
+        let restored = tree.restore_owner();
+        let value = result?;
+        restored?;
+        return Ok(value);
     }
+    #[cfg(not(unix))]
     let _ = dir;
     work()
 }
@@ -41,7 +44,8 @@ mod unix {
 
     impl Tree {
         pub fn new(dir: &Path) -> Option<Self> {
-            let dir = PathBuf::from_iter(path::absolute(dir).ok()?.components());
+            // Collecting the components removes a trailing slash.
+            let dir: PathBuf = path::absolute(dir).ok()?.components().collect();
             let owner = dir.ancestors().find_map(|path| path.metadata().ok())?;
             let missing = dir.ancestors().take_while(|path| !path.exists()).last();
             let top = missing.map_or_else(|| dir.canonicalize().ok(), |top| Some(top.into()))?;

@@ -380,14 +380,13 @@ impl LockedDirectory {
         let term = self.survivor.term + 1;
         let newest = self.restored.tail.last().map_or(0, |entry| entry.time);
         let time = newest.max(self.env.wall);
-        let command = recovery.first_command.clone();
-        let command = command.map(|command| (EntryKind::Command, command));
-        let payloads = [(EntryKind::Membership, membership.to_bytes())].into_iter();
-        let indexes = self.survivor.last.index + 1..;
-        let entries = indexes.zip(payloads.chain(command));
-        let entries: Vec<Entry> = entries
-            .map(|(index, (kind, payload))| entry(LogId::new(index, term), kind, time, payload))
-            .collect();
+        let first = LogId::new(self.survivor.last.index + 1, term);
+        let payload = membership.to_bytes();
+        let mut entries = vec![entry(first, EntryKind::Membership, time, payload)];
+        if let Some(command) = &recovery.first_command {
+            let second = LogId::new(first.index + 1, term);
+            entries.push(entry(second, EntryKind::Command, time, command.clone()));
+        }
         Write {
             id: 0,
             hard_state: HardState {
@@ -428,17 +427,17 @@ fn newest_snapshot(
     log: &Restored,
 ) -> Result<Option<SnapshotMeta>, RecoverError> {
     let newest = snapshots.newest(LogId::default())?;
-    newest.unreadable.map_or(Ok(()), Err)?;
+    if let Some(error) = newest.unreadable {
+        return Err(error.into());
+    }
     let found = newest.snapshot.map(|snapshot| snapshot.base().clone());
     let newest_index = found.as_ref().map_or(0, |base| base.position.index);
-    let skipped = snapshots
-        .list()?
-        .into_iter()
-        .filter(|at| at.index > newest_index);
+    let positions = snapshots.list()?;
+    let has_lost_data = positions
+        .iter()
+        .any(|&at| at.index > newest_index && is_ahead(log, at));
     match newest.corrupt.into_iter().next() {
-        Some(corruption) if skipped.into_iter().any(|at| is_ahead(log, at)) => {
-            Err(RecoverError::Corrupt(corruption.to_string()))
-        }
+        Some(corruption) if has_lost_data => Err(RecoverError::Corrupt(corruption.to_string())),
         _ => Ok(found),
     }
 }

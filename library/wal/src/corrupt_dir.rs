@@ -59,7 +59,7 @@ impl CorruptDirectory {
         let identity = unless_corrupt(identity::load(dir))?.flatten();
         let log = match &identity {
             Some(identity) => read_log(dir, identity.directory_id)?,
-            None => Default::default(),
+            None => LogState::default(),
         };
         let mut names = dir.list()?;
         if names.iter().any(|name| name == "snapshots") {
@@ -80,7 +80,7 @@ impl CorruptDirectory {
 fn read_log(dir: Dir<'_>, directory_id: u64) -> Result<LogState, Error> {
     match unless_corrupt(Manifest::load(dir, directory_id))? {
         Some(manifest) => readable_part(dir, directory_id, manifest.listed()),
-        None => Ok(Default::default()),
+        None => Ok(LogState::default()),
     }
 }
 

@@ -15,7 +15,7 @@ use crate::error::{Corruption, Error};
 use crate::fs::{Dir, File, IoError};
 use crate::identity;
 use crate::log_state::LogState;
-use crate::maintenance::{PREPARED_NAME, Shared, reserve};
+use crate::maintenance::{PREPARED_NAME, RECYCLED_MAX, Shared, reserve};
 use crate::manifest::{self, LogOffset, Manifest, SegmentList};
 use crate::record::Record;
 use crate::segment::{
@@ -102,7 +102,7 @@ pub(crate) fn remove_leftovers(shared: &Shared, manifest: &Manifest) -> Result<V
             check_unlisted(dir, number, shared.directory_id)?;
         }
         let is_recycled = file_number(&name, ".recycled").is_some();
-        if is_recycled && recycled.len() < 2 {
+        if is_recycled && recycled.len() < RECYCLED_MAX {
             let length = dir.open_file(&name)?.length()?;
             if length == shared.options.segment_bytes() {
                 recycled.push(name);

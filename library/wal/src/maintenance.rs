@@ -19,7 +19,10 @@ use crate::{Appended, Options};
 
 const FILL_BYTES: u64 = 1 << 20;
 pub(crate) const PREPARED_NAME: &str = "prepared.wal.tmp";
-const RECYCLED_MAX: usize = 2;
+/// The maximum number of files of dropped segments that are kept for reuse.
+pub(crate) const RECYCLED_MAX: usize = 2;
+/// Computed segment sizes are rounded up to a multiple of this size.
+const PAGE_BYTES: u64 = 4096;
 /// If a new segment would leave less free space than this, the segment is created with the minimum
 /// size. This keeps some space available for the operations that free disk space.
 const LOW_SPACE_BYTES: u64 = 64 << 20;
@@ -307,7 +310,9 @@ impl Shared {
             .spare
             .as_ref()
             .map_or(listed.last + 1, |spare| spare.number);
-        let planned = self.planned_bytes().max(required.next_multiple_of(4096));
+        let planned = self
+            .planned_bytes()
+            .max(required.next_multiple_of(PAGE_BYTES));
         let (mut file, bytes) = match self.take_recycled(maintenance, planned) {
             Some(file) => (file, planned),
             None => self.make_file(planned, required, fill)?,
@@ -380,8 +385,10 @@ impl Shared {
     }
 
     fn take_recycled(&self, maintenance: &mut MaintenanceState, planned: u64) -> Option<File> {
-        while planned == self.options.segment_bytes() {
-            let name = maintenance.recycled.pop()?;
+        if planned != self.options.segment_bytes() {
+            return None;
+        }
+        while let Some(name) = maintenance.recycled.pop() {
             match self.dir().open_file(&name) {
                 Ok(file) if file.length().is_ok_and(|length| length == planned) => {
                     return Some(file);
@@ -402,7 +409,7 @@ impl Shared {
         fill: bool,
     ) -> Result<(File, u64), PrepareError> {
         let min_bytes = required
-            .next_multiple_of(4096)
+            .next_multiple_of(PAGE_BYTES)
             .max(self.options.first_bytes())
             .min(planned);
         let mut bytes = match self.usable_bytes() {
@@ -411,7 +418,7 @@ impl Shared {
             }
             Some(free) if free < planned + LOW_SPACE_BYTES => min_bytes,
             Some(free) => (free / FREE_SPACE_DIVISOR)
-                .next_multiple_of(4096)
+                .next_multiple_of(PAGE_BYTES)
                 .clamp(min_bytes, planned),
             None => planned,
         };
@@ -435,11 +442,9 @@ impl Shared {
 pub(crate) fn reserve(dir: Dir<'_>, name: &str, bytes: u64, fill: bool) -> Result<File, IoError> {
     let file = dir.create_file(name)?;
     let reserved = match file.reserve(bytes) {
+        Ok(()) => true,
         Err(error) if error.kind() == io::ErrorKind::Unsupported => false,
-        other => {
-            other?;
-            true
-        }
+        Err(error) => return Err(error),
     };
     if fill || !reserved {
         let zeros = vec![0; FILL_BYTES.min(bytes) as usize];

@@ -56,7 +56,9 @@ impl Disk for RealDisk {
         let mut names = Vec::new();
         for entry in fs::read_dir(dir)? {
             // This crate only creates UTF-8 names.
-            names.extend(entry?.file_name().into_string().ok());
+            if let Ok(name) = entry?.file_name().into_string() {
+                names.push(name);
+            }
         }
         names.sort();
         Ok(names)

@@ -119,7 +119,9 @@ impl LostData {
 
     /// Reports a divergence once it is durable.
     pub(crate) fn report_divergence(&self, server: &mut Server) {
-        if let (Some(position), true) = (self.diverged_at, server.disk.is_hard_state_durable()) {
+        if let Some(position) = self.diverged_at
+            && server.disk.is_hard_state_durable()
+        {
             server.report(RaftEvent::ClusterLostEntries(position));
         }
     }
@@ -147,7 +149,9 @@ impl Acknowledged {
     /// Records an acknowledgment. The leader relies only on those from `term_start` on, because
     /// entries from earlier terms are not committed by counting replicas.
     pub(crate) fn record(&mut self, index: Index, term_start: Index) {
-        self.index = self.index.max((index >= term_start).then_some(index));
+        if index >= term_start {
+            self.index = self.index.max(Some(index));
+        }
     }
 
     /// Records the sender of a message, and returns whether the follower has restarted.

@@ -85,7 +85,8 @@ impl Pipeline {
     /// Records how much of its snapshot the follower has stored, and returns whether that is more
     /// than before.
     pub(crate) fn record_snapshot_bytes(&mut self, bytes: u64) -> bool {
-        self.snapshot_bytes.replace(bytes) < Some(bytes)
+        let previous = self.snapshot_bytes.replace(bytes);
+        previous.is_none_or(|previous| previous < bytes)
     }
 
     pub(crate) fn snapshot_bytes(&self) -> u64 {
@@ -139,9 +140,9 @@ impl Progress {
             let is_in_transit = server.now < self.link.transfer_until();
             let probe = pipeline.in_flight.pop_front().filter(|_| is_in_transit);
             pipeline.set_mode(Mode::Replicate);
-            if let Some((last, _)) = probe {
+            if let Some((last, bytes)) = probe {
                 self.next_index = self.next_index.max(last + 1);
-                pipeline.in_flight.extend(probe);
+                pipeline.in_flight.push_back((last, bytes));
             }
         }
         let in_flight = &mut pipeline.in_flight;

@@ -73,7 +73,9 @@ impl Reads {
 
     /// Takes the oldest round if it did not begin after the round with this `id`.
     fn take_round(&mut self, id: ReadRound) -> Option<Round> {
-        self.rounds.front().filter(|round| round.id <= id)?;
+        if self.rounds.front()?.id > id {
+            return None;
+        }
         self.rounds.pop_front()
     }
 

@@ -93,9 +93,9 @@ impl Leader {
         from: MemberId,
         reply: InstallSnapshotReply,
     ) {
-        let peer = self.peers.get_mut(&from);
-        let peer = peer.filter(|peer| peer.pipeline.needs_snapshot(server).is_some());
-        if let (Some(peer), SnapshotOutcome::NextOffset(bytes)) = (peer, reply.outcome)
+        if let Some(peer) = self.peers.get_mut(&from)
+            && peer.pipeline.needs_snapshot(server).is_some()
+            && let SnapshotOutcome::NextOffset(bytes) = reply.outcome
             && peer.pipeline.record_snapshot_bytes(bytes)
         {
             let next_bytes = InstallSnapshot::DATA_BYTES_MAX;

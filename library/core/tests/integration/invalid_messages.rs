@@ -79,9 +79,9 @@ impl TestReplica {
             if inputs.is_empty() {
                 return;
             }
-            inputs
-                .into_iter()
-                .for_each(|input| self.raft.step(now, input));
+            for input in inputs {
+                self.raft.step(now, input);
+            }
         }
     }
 
@@ -102,11 +102,12 @@ impl TestReplica {
     /// Returns a leader that was elected with the vote of replica 2.
     fn leading() -> Self {
         let mut replica = Self::new();
-        for _ in 0..10 * SECOND / 100_000_000 {
+        for _ in 0..100 {
             replica.now += SECOND / 10;
             replica.step(Input::Wake);
             while let Some(request) = replica.sent.pop() {
-                if let (Body::RequestVote(vote), ReplicaId(2)) = (&request.body, request.to.replica)
+                if let Body::RequestVote(vote) = &request.body
+                    && request.to.replica == ReplicaId(2)
                 {
                     let granted = RequestVoteReply {
                         rpc_id: vote.rpc_id,

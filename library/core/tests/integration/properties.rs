@@ -389,7 +389,7 @@ fn early_wake_has_no_effect() {
     let mut raft = busy_leader(1000);
     let before = fingerprint(&raft);
     let deadline = raft.deadline().unwrap();
-    let now = busy_leader(1000).deadline().unwrap() - 1;
+    let now = deadline - 1;
     for _ in 0..3 {
         raft.step(at(1000), Input::Wake);
         assert_eq!(raft.outputs(at(1000)), Outputs::default());
@@ -541,8 +541,8 @@ fn wall_clock_jumps_affect_only_timestamps() {
             let out = raft.outputs(now);
             let write = out.write.expect("proposal should cause a write");
             times.extend(write.entries.iter().map(|entry| entry.time));
-            decisions.push((out.messages.len(), out.events, out.rejected));
-            decisions.push((raft.deadline().unwrap() as usize, Vec::new(), Vec::new()));
+            let deadline = raft.deadline().unwrap();
+            decisions.push((out.messages.len(), out.events, out.rejected, deadline));
         }
         (times, decisions)
     };

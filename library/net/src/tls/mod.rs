@@ -254,8 +254,7 @@ mod tests {
     /// because the dialer decrypts nothing after the handshake.
     #[test]
     fn key_update_needs_no_response() {
-        let certified = rcgen::generate_simple_self_signed(["localhost".to_owned()]);
-        let certified = certified.unwrap();
+        let certified = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("identity.pem");
         fs::write(

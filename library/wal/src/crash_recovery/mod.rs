@@ -189,7 +189,9 @@ impl Scan {
             let file = dir.join(&segment_name(listed.first));
             return Err(Corruption::new(file, 0, "the first segment of the log is empty").into());
         };
-        if let (Some(spare), None) = (&spare, &torn) {
+        if torn.is_none()
+            && let Some(spare) = &spare
+        {
             torn = Batches::new(spare, self.directory_id, self.chain, None).check_spare()?;
         }
 

@@ -150,9 +150,8 @@ impl SnapshotStore {
             }
             match self.open_checked(position) {
                 Ok(snapshot) => {
-                    let snapshot = Some(snapshot);
                     return Ok(NewestSnapshot {
-                        snapshot,
+                        snapshot: Some(snapshot),
                         corrupt,
                         unreadable,
                     });
@@ -162,14 +161,15 @@ impl SnapshotStore {
             }
         }
         if log_base.index == 0 {
-            let snapshot = None;
             return Ok(NewestSnapshot {
-                snapshot,
+                snapshot: None,
                 corrupt,
                 unreadable,
             });
         }
-        unreadable.map_or(Ok(()), Err)?;
+        if let Some(error) = unreadable {
+            return Err(error);
+        }
         Err(match corrupt.into_iter().next() {
             Some(corruption) => Error::CorruptSnapshot {
                 corruption,

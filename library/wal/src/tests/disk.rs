@@ -351,9 +351,6 @@ impl Disk for TestDisk {
             .live
             .iter()
             .filter(|(path, _)| is_in_dir(path))
-            .collect();
-        let names: Vec<_> = names
-            .into_iter()
             .map(|(path, id)| (path.clone(), *id))
             .collect();
         state.durable.retain(|path, _| !is_in_dir(path));

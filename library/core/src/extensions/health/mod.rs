@@ -35,8 +35,13 @@ impl Health {
 
     /// Returns the reason why this replica cannot accept proposals, if any.
     pub(crate) fn fault(&self) -> Option<Rejection> {
-        let paused = self.is_apply_paused.then_some(Rejection::ApplyPaused);
-        self.is_disk_full.then_some(Rejection::DiskFull).or(paused)
+        if self.is_disk_full {
+            Some(Rejection::DiskFull)
+        } else if self.is_apply_paused {
+            Some(Rejection::ApplyPaused)
+        } else {
+            None
+        }
     }
 
     pub(crate) fn is_slow(&self) -> bool {

@@ -60,7 +60,8 @@ impl Estimator {
     /// raises the estimate only to the configured timeout.
     pub(crate) fn raise(&mut self, now: Instant, sent_at: Instant, timing: Timing) {
         let required = required(now, sent_at);
-        if required > self.estimate && Some(sent_at) >= self.raised_at {
+        let is_new_round_trip = self.raised_at.is_none_or(|raised_at| sent_at >= raised_at);
+        if required > self.estimate && is_new_round_trip {
             self.estimate = required.min(self.doubled(timing));
             self.raised_at = Some(now);
         }

@@ -82,9 +82,9 @@ impl Leader {
         }
         let next = server.membership().with_changes(changes);
         let next = next.map_err(Rejection::Change)?;
-        let checked = self.check_claims(server, changes);
-        checked
-            .and_then(|()| self.begin_change(server, number, &next))
+        self.check_claims(server, changes)
+            .map_err(Rejection::Change)?;
+        self.begin_change(server, number, &next)
             .map_err(Rejection::Change)
     }
 
@@ -154,11 +154,12 @@ impl Leader {
     /// so a rejected change is retried at the next one. It must not block the other changes.
     fn promote_members(&mut self, server: &mut Server) {
         self.end_replacement(server);
-        let mut promotions = self.promotions(server).into_iter();
-        promotions.any(|changes| {
-            self.change_membership(server, ProposalNumber::NONE, &changes)
-                .is_ok()
-        });
+        for changes in self.promotions(server) {
+            let result = self.change_membership(server, ProposalNumber::NONE, &changes);
+            if result.is_ok() {
+                break;
+            }
+        }
     }
 
     /// Returns the promotion changes for each learner that is awaiting promotion and has caught up.
@@ -176,7 +177,14 @@ impl Leader {
 
 /// Computes a CRC-32C bit by bit, which is fast enough because memberships are rare and short.
 fn crc32c(payload: &[u8]) -> u32 {
-    let shift = |crc: u32| (crc >> 1) ^ (0x82f6_3b78 & (crc & 1).wrapping_neg());
-    let step = |crc, byte: &u8| (0..8).fold(crc ^ u32::from(*byte), |crc, _| shift(crc));
-    !payload.iter().fold(!0, step)
+    const POLYNOMIAL: u32 = 0x82f6_3b78;
+    let mut crc = u32::MAX;
+    for &byte in payload {
+        crc ^= u32::from(byte);
+        for _ in 0..8 {
+            let mask = if crc & 1 == 1 { POLYNOMIAL } else { 0 };
+            crc = (crc >> 1) ^ mask;
+        }
+    }
+    !crc
 }

@@ -52,7 +52,7 @@ impl Leader {
         self.probes
             .0
             .retain(|_, probe| now < probe.progress_at + 2 * timeout);
-        let voters = Vec::from_iter(next.voting_ids());
+        let voters: Vec<MemberId> = next.voting_ids().collect();
         // A new voter must have replicated the entry that added it to the cluster. Without that
         // entry, the voter would never start an election, even if no other replica were eligible to
         // lead.

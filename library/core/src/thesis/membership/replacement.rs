@@ -41,7 +41,8 @@ impl Leader {
         for offset in 0..server.membership().members.len() {
             let membership = server.membership();
             let member = &membership.members[offset];
-            let (old, Some(new)) = (member.member_id(), member.replacement) else {
+            let old = member.member_id();
+            let Some(new) = member.replacement else {
                 continue;
             };
             if !self.may_change_membership(server) || membership.is_joint() {
