@@ -122,7 +122,10 @@ impl Backup {
         if self.header.has_stager && stager.is_none() {
             return Err(RecoverError::NeedsStager);
         }
-        if Header::read(&mut input).ok() != Some(self.header) {
+        let header = Header::read(&mut input).map_err(|error| {
+            RecoverError::Corrupt(format!("the backup has changed or is unreadable: {error}"))
+        })?;
+        if header != self.header {
             return Err(RecoverError::Corrupt("the backup has changed".into()));
         }
         restore_view(dir, restoration, BackupState(Some(input)), stager)
