@@ -74,7 +74,8 @@ impl Config {
         }
     }
 
-    /// Returns the random start of this process's RPC ids, which leaves room to count up.
+    /// Returns the random start of this process's RPC ids. It is below 2⁶³, so that incrementing
+    /// it never overflows.
     pub fn first_rpc_id(&self) -> u64 {
         self.process % (1 << 63)
     }

@@ -150,6 +150,7 @@ impl Membership {
             return Err(ChangeError::AlreadyMember(member.id));
         }
         if let Some(replaced) = member.replaces {
+            // Fail if the replaced member does not exist.
             self.member_mut(replaced)?;
         }
         self.members.push(Member {

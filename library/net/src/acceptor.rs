@@ -28,6 +28,7 @@ pub(crate) fn run(listeners: &[TcpListener], shared: &Arc<Shared>) {
             shared.close_idle();
         }
         if accept_any(listeners, shared, sweep_interval).is_err() {
+            // If this wait fails too, the only effect is an earlier retry.
             let _ = shared.acceptor_waker.wait([], ERROR_BACKOFF);
         }
     }

@@ -172,7 +172,7 @@ impl Endpoint {
             Body::InstallSnapshot(_) => true,
             _ => false,
         };
-        // Only a forwarded request names a recipient.
+        // A join request without a recipient is this replica's own, and not a forwarded one.
         if matches!(message.body, Body::Join(_)) && message.to.directory_id == 0 {
             link.is_joining.store(true, Ordering::Relaxed);
         }
@@ -217,6 +217,7 @@ fn listen(address: &str) -> Result<(TcpListener, SocketAddr), BindError> {
 /// Joins `thread` unless it is the current thread.
 fn join(thread: JoinHandle<()>) {
     if thread.thread().id() != thread::current().id() {
+        // The panic hook has already reported any panic, and shutdown must continue.
         let _ = thread.join();
     }
 }

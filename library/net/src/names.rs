@@ -47,7 +47,7 @@ impl NameCheck {
             self.started_at = Instant::now();
             self.interval = INTERVAL_MAX.min(2 * self.interval);
             if link.address.parse::<SocketAddr>().is_err() {
-                // Without a thread, this lookup is skipped.
+                // If no thread can be spawned, the lookup is retried after the next interval.
                 self.lookup = start_lookup(link, current, options.clone()).ok();
             }
         }

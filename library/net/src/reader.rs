@@ -42,6 +42,7 @@ fn serve(stream: &Stream, mut channel: impl Read + Write, shared: &Shared) -> Re
     let greeting = read_greeting(&mut channel).inspect_err(|failure| match failure {
         Failure::Io(_) | Failure::Rejected(Reason::Foreign) => {}
         Failure::Rejected(reason) => {
+            // The reply is best effort, and the caller reports the rejection locally.
             let _ = channel.write_all(&HandshakeReply::Rejected(reason.to_string()).encode());
         }
     })?;

@@ -58,6 +58,7 @@ impl Waker {
 
 /// Waits until one of `sockets` is ready. May return before `timeout` has passed.
 pub(crate) fn poll(sockets: &mut [PollFd<'_>], timeout: Duration) -> io::Result<()> {
+    // The conversion cannot fail, because the timeout is limited.
     let timeout = Timespec::try_from(timeout.min(POLL_TIMEOUT_MAX)).ok();
     match rustix::event::poll(sockets, timeout.as_ref()) {
         Ok(_) | Err(Errno::INTR) => Ok(()),

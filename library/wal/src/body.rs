@@ -70,6 +70,7 @@ fn encode_write(write: &Write, body: usize, out: &mut BytesMut) -> Vec<Run> {
     runs
 }
 
+/// Adds the location of an entry to the last run, or starts a new run if the last one is full.
 fn add_to_runs(runs: &mut Vec<Run>, index: u64, offset: usize, bytes: usize) {
     match runs.last_mut() {
         Some(run) if (run.span.bytes as usize) < RUN_BYTES => {

@@ -14,7 +14,8 @@ use crate::segment::segment_name;
 use crate::suffix::Suffix;
 use crate::wal::APPEND_BYTES_MAX;
 
-/// Half of this is free in the new segment, so that the next append needs no further one.
+/// The size of the new segment is a multiple of this unit. At least half a unit stays free, so
+/// that the next append does not need another segment.
 const UNIT_BYTES: u64 = 64 << 10;
 
 /// Atomically drops the entries up to `state`, which must describe a durable and verified state.

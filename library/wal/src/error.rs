@@ -1,4 +1,4 @@
-//! The error type. Each message names the file and, where possible, a remedy.
+//! The error type of the log and of the snapshot store.
 
 use std::io;
 use std::path::PathBuf;
@@ -74,7 +74,8 @@ pub enum Error {
     /// Synced data is missing or corrupt.
     #[error(transparent)]
     Corrupt(#[from] Corruption),
-    /// The disk is too full to open the log, or to write a snapshot.
+    /// The disk is too full to open the log, or to write a snapshot. An append returns
+    /// [`Error::NoSpace`] instead.
     #[error("no space left to write {} ({source}); free up disk space", path.display())]
     DiskFull {
         /// The file.
@@ -191,7 +192,8 @@ pub enum Error {
     },
 }
 
-/// Not for a failed write to an open log, which must close the log with `Shared::fail`.
+/// Classifies an I/O error that leaves the log open. A failed write to an open log must use
+/// `Shared::fail` instead, which closes the log.
 impl From<IoError> for Error {
     fn from(IoError { path, source }: IoError) -> Self {
         match source.kind() {
@@ -214,6 +216,10 @@ fn remedy(error: &io::Error) -> &'static str {
 
 /// Converts an error to `None` if the error means that the file was read successfully but cannot be
 /// parsed. Other errors are returned unchanged, because they do not show that the file is corrupt.
+///
+/// A format mismatch counts too, because a corrupt identity file can look like one. This cannot
+/// discard an intact directory of another version, because [`Wal::open`](crate::Wal::open) reports
+/// that as [`Error::FormatMismatch`], which does not start a repair.
 pub(crate) fn unless_corrupt<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
         Err(Error::Corrupt(_) | Error::FormatMismatch { .. }) => Ok(None),

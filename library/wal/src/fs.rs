@@ -149,6 +149,8 @@ impl IoError {
     }
 }
 
+/// Returns the original error without the path, because wrapping it would hide its OS error code
+/// from the callers of [`SnapshotReader`](crate::SnapshotReader).
 impl From<IoError> for io::Error {
     fn from(error: IoError) -> Self {
         error.source

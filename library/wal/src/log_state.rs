@@ -35,7 +35,7 @@ impl Run {
     }
 }
 
-/// The in-memory state of the log. Each segment opens with its numbered fields.
+/// The in-memory state of the log. Each segment starts with a copy of the encoded fields.
 ///
 /// Invariants: `terms` holds the first position of each term; its indices are increasing, greater
 /// than the base and at most `last`. `runs` are consecutive, end at `last`, and extend back at

@@ -1,8 +1,8 @@
 //! The end of a log whose earlier batches are corrupt.
 //!
 //! Each write has the complete hard state, and a write replaces all entries from its first index.
-//! The writes from that of one entry onward therefore determine the vote and all later entries,
-//! whatever the earlier batches contained.
+//! The write that contains an entry and all later writes therefore determine the vote and all later
+//! entries, regardless of the earlier batches.
 
 use littleraft_core::{Entry, HardState, Write};
 

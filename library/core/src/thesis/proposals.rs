@@ -72,8 +72,9 @@ impl Proposals {
     }
 }
 
-/// How long a new commit index waits for entries to carry it. A client often
-/// proposes its next command within this time, which saves a request and a reply per follower.
+/// How long the leader waits for new entries before it sends a commit index on its own. A client
+/// often proposes its next command within this time, which saves a request and a reply per
+/// follower.
 const COMMIT_NOTICE_DELAY: Duration = Duration::from_micros(500);
 
 /// Decides when the leader sends a follower the commit index without entries: immediately if the

@@ -1,7 +1,8 @@
 //! Leader health: whether a replica could lead, and whether the leader makes progress.
 //!
 //! A replica with a full disk or a paused state machine is not eligible to lead, and a slow one is
-//! not preferred. Followers report both in their replies. The caller decides who is slow.
+//! not preferred. Followers report both in their replies. The caller decides whether this replica
+//! is slow.
 
 mod stalls;
 

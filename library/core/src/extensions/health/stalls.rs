@@ -77,8 +77,9 @@ impl StallDetector {
 pub(crate) struct FailedTerms(u64);
 
 impl FailedTerms {
-    /// Returns how long a leader that steps down lets the followers elect a successor. They may be
-    /// far apart, so the delay doubles with each term that it has led in vain.
+    /// Records a step-down, and returns how long this replica delays its next election so that
+    /// the followers can elect a successor. The delay doubles with each term without a commit,
+    /// because the round trips between the followers may be long.
     pub(crate) fn campaign_delay(&mut self, server: &Server, peers: &Peers) -> Duration {
         if !followers_form_quorum(server, peers) {
             return Duration::ZERO;

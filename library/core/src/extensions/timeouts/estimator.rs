@@ -67,7 +67,7 @@ impl Estimator {
         }
     }
 
-    /// Sets the estimate to what one round trip could raise `estimate` to.
+    /// Sets the estimate to twice `estimate`, within the limits of a single increase.
     pub(crate) fn raise_to_double(&mut self, estimate: Duration, timing: Timing) {
         self.estimate = Self::new(estimate).doubled(timing);
     }

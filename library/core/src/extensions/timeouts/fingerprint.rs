@@ -27,6 +27,7 @@ fn normalize_link(link: &mut Link, origin: Origin) {
         last_contact: link.last_contact,
         confirmed_at: link.confirmed_at,
         advanced_at: link.advanced_at,
+        // Keep only whether a transfer is in progress.
         transfer_until: Instant::from_nanos(u64::from(link.transfer_until > origin.0)),
         ..Link::default()
     };

@@ -85,7 +85,8 @@ impl Link {
             self.lost_at = None;
         }
         self.estimator.skip_first_round_trip(now);
-        // A reply that was overtaken has waited for the disk, and not for the network.
+        // Measure only a reply to the newest request so far. A reply to an older request has waited
+        // for the follower's disk, so its delay is not a round-trip time.
         if sent_at > self.confirmed_at {
             self.estimator.raise(now, sent_at, server.config.timing);
             self.estimator

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   stable --- change of the voters ---> joint --- joint entry is committed ---> stable
-//!      ^                                 (decisions need a majority of the old and of the new voters)
+//!      ^                                 (decisions need majorities of the old and new voters)
 //!      +--- any other change
 //! ```
 //!
@@ -151,7 +151,8 @@ impl Leader {
     }
 
     /// Promotes a learner or a replacement that has caught up. This method runs at every heartbeat,
-    /// so a rejected change is retried at the next one. It must not block the other changes.
+    /// so a rejected change is retried at the next one. In the meantime, another learner may be
+    /// promoted.
     fn promote_members(&mut self, server: &mut Server) {
         self.end_replacement(server);
         for changes in self.promotions(server) {

@@ -1,15 +1,15 @@
-//! Notifies a replica that it was removed from the cluster (thesis §4.2.3).
+//! Notifies a replica that it was removed from the cluster.
 //!
 //! The leader stops replicating to a removed member, possibly before that member has received its
-//! removal. The removed replica then requests votes, and any member that has committed the removal
-//! replies with a notification.
+//! removal. The removed replica then keeps requesting votes (thesis §4.2.3). As an extension, any
+//! member that has committed the removal replies with a notification, so that the replica stops.
 
 use crate::message::Body;
 use crate::{LogId, MemberId, Raft, RaftEvent};
 
 impl Raft {
-    /// Notifies a candidate if its removal is committed. A replica that its own membership does not
-    /// list is still catching up, and cannot tell.
+    /// Notifies a candidate if its removal is committed. A replica that is not in its own
+    /// membership sends nothing, because it is still catching up and may lack newer members.
     pub(crate) fn notify_if_removed(&mut self, candidate: MemberId) {
         let membership = self.server.membership();
         if self.is_removal_committed(candidate) && membership.contains(self.server.config.id) {
@@ -21,7 +21,7 @@ impl Raft {
         }
     }
 
-    /// Checks whether the log contains this leader's removal.
+    /// Marks this replica as removed and emits an event, if its own removal is committed.
     pub(crate) fn report_own_removal(&mut self) {
         if self.is_removal_committed(self.server.config.id) {
             let committed = self.server.log.position_at(self.server.commit_index);
@@ -34,8 +34,10 @@ impl Raft {
         server.log.membership_index() <= server.commit_index && !server.membership().contains(id)
     }
 
-    /// Handles the notification of a replica whose last committed entry is `committed`, unless that
-    /// entry may precede this replica's addition.
+    /// Marks this replica as removed. `committed` is the sender's last committed entry.
+    ///
+    /// The notification is ignored if that entry may precede this replica's addition, because a
+    /// lagging sender cannot distinguish a new member from a removed one.
     pub(crate) fn handle_removed(&mut self, committed: LogId, is_replaced: bool) {
         let is_outdated = committed.index() < self.server.log.membership_index()
             || committed < self.lost_data.lost_up_to();
