@@ -29,7 +29,7 @@ fn empty() -> Log {
     Log::new(Restored::default())
 }
 
-fn with(terms: &[u64]) -> Log {
+fn log_with(terms: &[u64]) -> Log {
     let mut log = empty();
     for (offset, &term) in terms.iter().enumerate() {
         log.append(entry(offset as u64 + 1, term, 0));
@@ -66,7 +66,7 @@ impl Model {
         self.base.index + self.entries.iter().take_while(is_durable).count() as u64
     }
 
-    fn floor(&self, limit: LogId) -> LogId {
+    fn find_conflict_by_term(&self, limit: LogId) -> LogId {
         (self.base.index..=limit.index)
             .rev()
             .filter_map(|index| self.at(index))
@@ -84,7 +84,7 @@ impl Model {
             .retain(|(_, entry)| entry.position.index < index);
     }
 
-    fn begin_at(&mut self, base: LogId) {
+    fn begin_after(&mut self, base: LogId) {
         if self.at(base.index) != Some(base) {
             self.entries.clear();
         }
@@ -173,7 +173,7 @@ impl Pair {
                 let term = self.model.at(index).map_or(last.term, |at| at.term);
                 let term = term + self.random.below(4) / 3;
                 self.log.begin_after(&base_at(index, term));
-                self.model.begin_at(LogId::new(index, term));
+                self.model.begin_after(LogId::new(index, term));
             }
             6 | 7 if self.log.has_unwritten() => {
                 self.last_write += 1;
@@ -207,7 +207,7 @@ impl Pair {
             let limit = LogId::new(index, self.random.below(last.term + 2));
             assert_eq!(
                 self.log.find_conflict_by_term(limit),
-                self.model.floor(limit),
+                self.model.find_conflict_by_term(limit),
                 "{limit}"
             );
         }
@@ -256,7 +256,7 @@ fn log_matches_reference_model() {
 
 #[test]
 fn sync_of_overwritten_entries_is_ignored() {
-    let mut log = with(&[1, 1, 1]);
+    let mut log = log_with(&[1, 1, 1]);
     log.take_unwritten(WriteId(1));
     log.truncate(Index(2));
     log.append(entry(2, 2, 0));
@@ -273,7 +273,7 @@ fn sync_of_overwritten_entries_is_ignored() {
 
 #[test]
 fn conflicting_snapshot_invalidates_pending_writes() {
-    let mut log = with(&[1, 1, 1, 1]);
+    let mut log = log_with(&[1, 1, 1, 1]);
     log.take_unwritten(WriteId(1));
     log.begin_after(&base_at(2, 3));
     assert_eq!(log.last(), LogId::new(2, 3));
@@ -288,7 +288,7 @@ fn conflicting_snapshot_invalidates_pending_writes() {
 
 #[test]
 fn conflict_search_skips_entire_terms() {
-    let log = with(&[1, 1, 1, 4, 4, 5, 5, 6, 6, 6]);
+    let log = log_with(&[1, 1, 1, 4, 4, 5, 5, 6, 6, 6]);
     let rows = [
         ("there", LogId::new(10, 6), LogId::new(10, 6)),
         ("beyond the end", LogId::new(12, 7), LogId::new(10, 6)),
@@ -297,8 +297,8 @@ fn conflict_search_skips_entire_terms() {
         ("within a term", LogId::new(5, 4), LogId::new(5, 4)),
         ("before the first entry", LogId::new(9, 0), LogId::new(0, 0)),
     ];
-    for (row, limit, floor) in rows {
-        assert_eq!(log.find_conflict_by_term(limit), floor, "{row}");
+    for (row, limit, expected) in rows {
+        assert_eq!(log.find_conflict_by_term(limit), expected, "{row}");
     }
 }
 
@@ -307,7 +307,10 @@ fn cache_respects_size_limit_but_returns_one_entry() {
     let mut log = empty();
     (1..=4).for_each(|index| log.append(entry(index, 1, 100)));
     let one = entry(1, 1, 100).bytes();
-    let mut count = |first, max_bytes| log.cached(Index(first), max_bytes).map(|some| some.len());
+    let mut count = |first, max_bytes| {
+        log.cached(Index(first), max_bytes)
+            .map(|entries| entries.len())
+    };
     assert_eq!(
         count(1, 0),
         Some(1),
@@ -322,7 +325,7 @@ fn cache_respects_size_limit_but_returns_one_entry() {
 #[test]
 #[should_panic(expected = "is covered by the snapshot")]
 fn truncating_below_the_snapshot_panics() {
-    let mut log = with(&[1, 1, 1]);
+    let mut log = log_with(&[1, 1, 1]);
     log.begin_after(&base_at(2, 1));
     log.truncate(Index(2));
 }
@@ -330,7 +333,7 @@ fn truncating_below_the_snapshot_panics() {
 #[test]
 #[should_panic(expected = "3 does not follow 1@1")]
 fn appending_with_a_gap_panics() {
-    with(&[1]).append(entry(3, 1, 0));
+    log_with(&[1]).append(entry(3, 1, 0));
 }
 
 /// Entry timestamps must not decrease, even if a new leader's clock is behind and the earlier
@@ -354,7 +357,7 @@ fn latest_timestamp_survives_eviction() {
 #[test]
 fn snapshot_metadata_keeps_recent_terms_across_compactions() {
     let terms: Vec<u64> = (0..60).map(|offset| 1 + offset / 2).collect();
-    let mut log = with(&terms);
+    let mut log = log_with(&terms);
     let mut applied = SnapshotMeta::default();
     for index in 1..=60 {
         applied.advance_to(log.position_at(Index(index)));
@@ -382,7 +385,7 @@ fn snapshot_metadata_keeps_recent_terms_across_compactions() {
 /// sync is reported afterward, that report has no effect.
 #[test]
 fn syncs_can_be_reported_in_any_order() {
-    let mut log = with(&[1]);
+    let mut log = log_with(&[1]);
     log.take_unwritten(WriteId(1));
     log.append(entry(2, 1, 0));
     log.take_unwritten(WriteId(2));
@@ -400,7 +403,7 @@ fn truncation_reverts_several_memberships() {
         version,
         ..Membership::default()
     };
-    let mut log = with(&[1]);
+    let mut log = log_with(&[1]);
     for index in [2, 3] {
         log.append(Entry {
             kind: EntryKind::Membership,

@@ -3,7 +3,7 @@ use alloc::vec::Vec;
 
 use crate::{Member, MemberId, Membership, Replacement, ReplicaId, Role};
 
-fn simple(voters: u64) -> Membership {
+fn with_voters(voters: u64) -> Membership {
     Membership::initial((1..=voters).map(|id| Member::voter(id, "")))
 }
 
@@ -36,7 +36,7 @@ fn joint(incoming: &[u64], outgoing: &[u64]) -> Membership {
 #[test]
 fn majorities_match_brute_force() {
     for voters in 1..=8 {
-        let membership = simple(voters);
+        let membership = with_voters(voters);
         for values in all_values(voters as u32) {
             let values: Vec<u64> = [vec![0], values].concat();
             let reached = membership.reached_by_quorum(|id| values[id.replica.0 as usize]);
@@ -75,7 +75,7 @@ fn joint_quorum_needs_both_majorities() {
 
 #[test]
 fn quorum_ignores_learners() {
-    let mut membership = simple(3);
+    let mut membership = with_voters(3);
     membership.members.push(Member {
         role: Some(Role::Learner),
         next_role: Some(Role::Learner),
@@ -93,7 +93,7 @@ fn replacement_counts_only_among_the_new_voters() {
     let old = MemberId::new(3, 103);
     let new = MemberId::new(3, 777);
     for is_promoted in [false, true] {
-        let mut membership = simple(3);
+        let mut membership = with_voters(3);
         membership.members[2].directory_id = Some(old.directory_id);
         membership.members[2].replacement = Some(Replacement {
             directory_id: new.directory_id,

@@ -16,9 +16,9 @@ use littleraft_core::{
 };
 
 /// A generator of random values of all types.
-struct Any(fastrand::Rng);
+struct Generator(fastrand::Rng);
 
-impl Any {
+impl Generator {
     fn with_seed(seed: u64) -> Self {
         Self(fastrand::Rng::with_seed(seed))
     }
@@ -47,15 +47,15 @@ impl Any {
         }
     }
 
-    fn truth(&mut self) -> bool {
+    fn flag(&mut self) -> bool {
         self.below(2) == 1
     }
 
     fn maybe<T>(&mut self, make: impl Fn(&mut Self) -> T) -> Option<T> {
-        self.truth().then(|| make(self))
+        self.flag().then(|| make(self))
     }
 
-    fn some<T>(&mut self, make: impl Fn(&mut Self) -> T) -> Vec<T> {
+    fn list<T>(&mut self, make: impl Fn(&mut Self) -> T) -> Vec<T> {
         (0..self.below(4)).map(|_| make(self)).collect()
     }
 
@@ -142,7 +142,7 @@ impl Any {
             4 => ChangeError::NoVoters,
             5 => ChangeError::Lagging(self.id(), self.maybe(Self::number)),
             6 => ChangeError::Timing(self.timing()),
-            7 => ChangeError::NoQuorum(self.some(Self::id)),
+            7 => ChangeError::NoQuorum(self.list(Self::id)),
             8 => ChangeError::Witness(self.id()),
             9 => ChangeError::NoEligibleLeader,
             10 => ChangeError::StillActive(self.id()),
@@ -170,35 +170,33 @@ impl Any {
         Member {
             id: self.id(),
             directory_id: self.maybe(Self::number),
-            replacement: self.maybe(|any| Replacement {
-                directory_id: any.number(),
-                is_promoted: any.truth(),
+            replacement: self.maybe(|generator| Replacement {
+                directory_id: generator.number(),
+                is_promoted: generator.flag(),
             }),
             address: self.address(),
             role: self.maybe(Self::role),
             next_role: self.maybe(Self::role),
-            promote_when_caught_up: self.truth(),
+            promote_when_caught_up: self.flag(),
             replaces: self.maybe(Self::id),
             priority: self.number() as u32,
-            witness: self.truth(),
+            witness: self.flag(),
             metadata: self.maybe(Self::address).unwrap_or_default(),
         }
     }
 
     fn base(&mut self) -> SnapshotMeta {
-        let LogId { index, term } = self.position();
         SnapshotMeta {
-            // The highest bit of the term is a flag.
-            position: LogId::new(index, term >> 1),
+            position: self.position(),
             membership: Membership {
                 token_hash: self.number(),
                 version: self.number(),
-                members: self.some(Self::member),
+                members: self.list(Self::member),
                 timing: self.maybe(Self::timing),
                 cluster: self.number(),
                 settings_hash: self.number(),
             },
-            terms: self.some(Self::position),
+            terms: self.list(Self::position),
         }
     }
 
@@ -210,8 +208,8 @@ impl Any {
         Box::new(Ping {
             source: self.address(),
             target: self.address(),
-            missing: self.some(Self::member_id),
-            is_caught_up: self.truth(),
+            missing: self.list(Self::member_id),
+            is_caught_up: self.flag(),
             settings_hash: self.number(),
             address_hashes: vec![self.number()],
             sent: self.number(),
@@ -223,10 +221,10 @@ impl Any {
     fn join_request(&mut self) -> JoinRequest {
         JoinRequest {
             address: self.address(),
-            witness: self.truth(),
+            witness: self.flag(),
             token_hash: self.maybe(Self::number),
-            may_add: self.truth(),
-            initial_members: self.some(Self::member),
+            may_add: self.flag(),
+            initial_members: self.list(Self::member),
         }
     }
 
@@ -261,7 +259,7 @@ impl Any {
             1 => Body::RequestVoteReply(RequestVoteReply {
                 rpc_id: RpcId(self.number()),
                 kind: self.vote_kind(),
-                vote_granted: self.truth(),
+                vote_granted: self.flag(),
                 sent_at: Instant::from_nanos(self.number()),
             }),
             2 => Body::AppendEntries(AppendEntries {
@@ -271,14 +269,14 @@ impl Any {
                 compact_to: Index(self.number()),
                 time: self.number(),
                 acknowledged: self.maybe(Self::number).map(Index),
-                entries: self.some(Self::entry).into(),
+                entries: self.list(Self::entry).into(),
             }),
             3 => Body::AppendEntriesReply(AppendEntriesReply {
                 request: self.header(),
                 promise: Duration::from_nanos(self.number()),
-                is_eligible_to_lead: self.truth(),
-                is_slow: self.truth(),
-                outcome: match (self.truth(), self.truth()) {
+                is_eligible_to_lead: self.flag(),
+                is_slow: self.flag(),
+                outcome: match (self.flag(), self.flag()) {
                     (true, true) => AppendOutcome::Heartbeat,
                     (true, false) => AppendOutcome::Matched(Index(self.number())),
                     (false, _) => AppendOutcome::Rejected {
@@ -308,7 +306,7 @@ impl Any {
             },
             10 => Body::Removed {
                 committed: self.position(),
-                is_replaced: self.truth(),
+                is_replaced: self.flag(),
             },
             11 => Body::Heartbeat(Heartbeat {
                 header: self.header(),
@@ -322,7 +320,7 @@ impl Any {
             17 => Body::Ping(self.ping()),
             18 => Body::Pong(
                 self.ping(),
-                self.some(|any| (any.member_id(), any.address())),
+                self.list(|generator| (generator.member_id(), generator.address())),
             ),
             19 => Body::Join(self.join_request().into()),
             20 => Body::JoinReply(self.join_reply().into()),
@@ -334,7 +332,7 @@ impl Any {
         InstallSnapshot {
             rpc_id: self.number(),
             base: self.base(),
-            content: if self.truth() {
+            content: if self.flag() {
                 Content::Streamed(self.number())
             } else {
                 Content::File {
@@ -344,7 +342,7 @@ impl Any {
             },
             offset: self.number(),
             data: self.payload(),
-            done: self.truth(),
+            done: self.flag(),
         }
     }
 
@@ -391,34 +389,34 @@ fn check_round_trip<T: Codec + PartialEq + std::fmt::Debug>(value: &T) {
 
 #[test]
 fn values_round_trip() {
-    let mut any = Any::with_seed(1);
+    let mut generator = Generator::with_seed(1);
     for _ in 0..3000 {
-        check_round_trip(&any.message());
-        check_round_trip(&any.entry());
-        check_round_trip(&any.base());
-        check_round_trip(&any.change());
-        check_round_trip(&any.join_request());
-        check_round_trip(&any.join_reply());
+        check_round_trip(&generator.message());
+        check_round_trip(&generator.entry());
+        check_round_trip(&generator.base());
+        check_round_trip(&generator.change());
+        check_round_trip(&generator.join_request());
+        check_round_trip(&generator.join_reply());
         check_round_trip(&HardState {
-            current_term: any.number(),
-            voted_for: any.maybe(Any::member_id),
-            commit_index: any.number(),
-            diverged_at: any.maybe(Any::position),
-            lost_up_to: any.maybe(Any::position),
+            current_term: generator.number(),
+            voted_for: generator.maybe(Generator::member_id),
+            commit_index: generator.number(),
+            diverged_at: generator.maybe(Generator::position),
+            lost_up_to: generator.maybe(Generator::position),
         });
         check_round_trip(&Identity {
-            cluster: any.number(),
-            replica: any.id(),
-            directory_id: any.number(),
+            cluster: generator.number(),
+            replica: generator.id(),
+            directory_id: generator.number(),
         });
     }
 }
 
 #[test]
 fn message_size_estimate_is_an_upper_bound() {
-    let mut any = Any::with_seed(2);
+    let mut generator = Generator::with_seed(2);
     for _ in 0..3000 {
-        let message = any.message();
+        let message = generator.message();
         assert!(
             message.to_bytes().len() <= message.bytes(),
             "{} > {}: {message:?}",
@@ -430,9 +428,9 @@ fn message_size_estimate_is_an_upper_bound() {
 
 #[test]
 fn truncated_bytes_are_an_error() {
-    let mut any = Any::with_seed(3);
+    let mut generator = Generator::with_seed(3);
     for _ in 0..300 {
-        let bytes = any.message().to_bytes();
+        let bytes = generator.message().to_bytes();
         for length in 0..bytes.len() {
             let cut = Message::from_bytes(bytes.slice(..length));
             assert_eq!(cut, Err(DecodeError::Truncated));
@@ -442,9 +440,9 @@ fn truncated_bytes_are_an_error() {
 
 #[test]
 fn flipped_bits_never_panic() {
-    let mut any = Any::with_seed(4);
+    let mut generator = Generator::with_seed(4);
     for _ in 0..200 {
-        let bytes = any.message().to_bytes();
+        let bytes = generator.message().to_bytes();
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.to_vec();
             flipped[bit / 8] ^= 1 << (bit % 8);
@@ -455,9 +453,11 @@ fn flipped_bits_never_panic() {
 
 #[test]
 fn random_bytes_never_panic() {
-    let mut any = Any::with_seed(5);
+    let mut generator = Generator::with_seed(5);
     for _ in 0..20_000 {
-        let mut noise: Vec<u8> = (0..any.below(120)).map(|_| any.number() as u8).collect();
+        let mut noise: Vec<u8> = (0..generator.below(120))
+            .map(|_| generator.number() as u8)
+            .collect();
         let _ = Entry::from_bytes(noise.clone().into());
         let _ = Identity::from_bytes(noise.clone().into());
         if let Some(start) = noise.first_chunk_mut() {
@@ -532,7 +532,7 @@ fn message_encoding_is_stable() {
         "820281",       // AppendEntries, with one field
         "86",           // six fields, because `acknowledged` is last and absent
         "851112131415", // header
-        "8201040302",   // prev, committed, compact_to
+        "8201040302",   // prev_log, leader_commit, compact_to
         "81",           // one entry
         &hex(&golden_entry().to_bytes()),
         "00", // time
@@ -592,7 +592,7 @@ fn join_reply_encoding_is_stable() {
     };
     // JoinReply, address, process
     let head = "82158183616104";
-    let base = Any::with_seed(7).base();
+    let base = Generator::with_seed(7).base();
     let expected = format!("{head}820081{}", hex(&base.to_bytes()));
     assert_eq!(encode(JoinOutcome::Accepted(base)), expected);
     let no_cluster = JoinOutcome::NoCluster {
@@ -621,7 +621,7 @@ fn errors_name_the_unknown_value() {
          version)"
     );
 
-    let mut message = Any::with_seed(6).message().to_bytes().to_vec();
+    let mut message = Generator::with_seed(6).message().to_bytes().to_vec();
     message[0] += 1;
     let error = Message::from_bytes(message.into()).unwrap_err().to_string();
     assert!(error.starts_with("unexpected tag 14"), "{error}");
@@ -649,7 +649,7 @@ fn entry_with_field(field: &[u8]) -> Bytes {
 
 #[test]
 fn unknown_field_is_skipped() {
-    let entry = entry_with_field(&Any::with_seed(8).base().to_bytes());
+    let entry = entry_with_field(&Generator::with_seed(8).base().to_bytes());
     assert_eq!(Entry::from_bytes(entry), Ok(golden_entry()));
 }
 
@@ -684,9 +684,9 @@ fn announced_lengths_are_not_trusted() {
 
 #[test]
 fn decoded_payload_shares_input_buffer() {
-    let mut any = Any::with_seed(9);
+    let mut generator = Generator::with_seed(9);
     for _ in 0..3000 {
-        let bytes = any.message().to_bytes();
+        let bytes = generator.message().to_bytes();
         let payloads = match Message::from_bytes(bytes.clone()).unwrap().body {
             Body::AppendEntries(append) => {
                 let entries = append.entries.iter();

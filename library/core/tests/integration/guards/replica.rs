@@ -191,15 +191,10 @@ impl Replica {
     pub fn elected(mut self) -> Self {
         let mut pending = self.time_out().messages;
         while let Some(message) = pending.pop() {
-            if let Body::RequestVote(RequestVote {
-                rpc_id: RpcId(number),
-                kind,
-                ..
-            }) = message.body
-            {
+            if let Body::RequestVote(request) = message.body {
                 let reply = RequestVoteReply {
-                    rpc_id: RpcId(number),
-                    kind,
+                    rpc_id: request.rpc_id,
+                    kind: request.kind,
                     vote_granted: true,
                     sent_at: Instant::ZERO,
                 };
