@@ -454,14 +454,16 @@ fn flipped_bits_never_panic() {
 #[test]
 fn random_bytes_never_panic() {
     let mut generator = Generator::with_seed(5);
+    // The version and the array header, without which decoding would stop at the first byte.
+    let prefix = generator.message().to_bytes().slice(..2);
     for _ in 0..20_000 {
         let mut noise: Vec<u8> = (0..generator.below(120))
             .map(|_| generator.number() as u8)
             .collect();
         let _ = Entry::from_bytes(noise.clone().into());
         let _ = Identity::from_bytes(noise.clone().into());
-        if let Some(start) = noise.first_chunk_mut() {
-            *start = [0xcc, 0x86]; // The version, and an array of six fields.
+        if let Some(start) = noise.get_mut(..prefix.len()) {
+            start.copy_from_slice(&prefix);
         }
         let _ = Message::from_bytes(noise.into());
     }
