@@ -30,6 +30,7 @@ mod maintenance;
 mod permissions;
 mod range;
 mod range_stream;
+mod reader;
 mod record;
 mod registry;
 mod restore;
@@ -56,16 +57,14 @@ use littleraft::raw::{
     Durable, DurableStateMachine, Encoding, LeaderQuery, LibraryState, LogId, RawStateMachine,
     Stager,
 };
-use littleraft_api::etcdserverpb::response_op::Response;
-use littleraft_api::etcdserverpb::{RangeRequest, ResponseOp, TxnRequest, TxnResponse};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use prost::Message;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 
 use crate::command::command::Kind;
-use crate::command::{Auth, Caller, Command, to_unix_nanos};
+use crate::command::{Caller, Command, to_unix_nanos};
 pub use applied::PendingResponse;
-use budget::{Budget, LIMITS};
+use budget::Budget;
 pub use check::{
     delete_range as check_delete_range, put as check_put, put_cost, range as check_range,
     range_stream as check_range_stream, reads_only, serializable, txn as check_txn, txn_cost,
@@ -77,14 +76,11 @@ pub use events::{EventFilter, Events};
 pub use execute::{CommandResponse, REVISION_MAX};
 pub use hash::Hash;
 use health::Health;
-use index::KeyRange;
 pub use lease_commands::TTL_MAX;
 pub use lease_deadlines::{LeaseQuery, LeaseQueryResponse, LeaseTime};
-use lookup::{LazyView, RequestView, header};
 use maintenance::{Maintenance, Signal};
 pub use permissions::{AuthRejection, ROOT};
 pub use range::RangeResult;
-use range::{Horizon, Selection};
 pub use range_stream::{CHUNK_BYTES, RangeStream};
 pub use record::{Record, Revision};
 pub use registry::{Attributes, Registry};
@@ -96,9 +92,6 @@ use space::Space;
 pub use span::{Edge, one_key, span};
 use staging::Staging;
 use state::State;
-
-/// The size of an empty store's two tables, one page each.
-const TABLES_BYTES: u64 = 2 * 4096;
 
 /// Encodes a command for the log, with this version's cost limits.
 pub fn encode(kind: Kind) -> Bytes {
@@ -393,216 +386,5 @@ impl DurableStateMachine for Store {
 
     fn stager(&self) -> Option<Arc<dyn Stager>> {
         Some(self.staging.clone()?)
-    }
-}
-
-impl Reader {
-    /// Reads a range at the requested revision, or at the latest one by default. Returns the result
-    /// and the store's current revision.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the revision is compacted or in the future, or the store is corrupt.
-    pub fn range(&self, request: &RangeRequest) -> Result<(RangeResult, i64), Rejection> {
-        self.range_if(request, |_| Ok(()))
-    }
-
-    /// Reads a range on behalf of `caller`.
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`range`](Self::range), and also if the caller may not read the entire range.
-    pub fn range_for(
-        &self,
-        caller: &Caller,
-        request: &RangeRequest,
-    ) -> Result<(RangeResult, i64), Rejection> {
-        self.range_if(request, |state| {
-            let effective_permissions = state.auth.effective_permissions(caller)?;
-            effective_permissions.read(&request.key, &request.range_end)
-        })
-    }
-
-    fn range_if(
-        &self,
-        request: &RangeRequest,
-        permit: impl Fn(&State) -> Result<(), Rejection>,
-    ) -> Result<(RangeResult, i64), Rejection> {
-        let queue_permit = self
-            .shared
-            .scan_permit(&[KeyRange::new(&request.key, &request.range_end)]);
-        let state = self.shared.read();
-        permit(&state)?;
-        let horizon = Horizon::at(&state.committed);
-        let selection = Selection::new(&state, request, horizon)?;
-        // The view is opened under the lock, so it contains every indexed record that is not in
-        // memory.
-        let view = self.shared.disk.view()?;
-        drop(state);
-        drop(queue_permit);
-        let result = selection.choose(&Budget::new(None))?.read(&view)?;
-        Ok((result, horizon.revision))
-    }
-
-    /// Runs a read-only transaction on behalf of `caller`, with the same limits as a transaction in
-    /// the log.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a revision is compacted or in the future, a limit is exceeded, the store
-    /// is corrupt, or the caller lacks a permission.
-    ///
-    /// # Panics
-    ///
-    /// Panics if the transaction contains a write.
-    pub fn txn(&self, caller: &Caller, request: &TxnRequest) -> Result<TxnResponse, Rejection> {
-        let permit = |state: &State| {
-            state
-                .auth
-                .effective_permissions(caller)?
-                .txn(state, request)
-        };
-        let view = LazyView::new(&self.shared.disk);
-        let budget = Budget::new(Some(LIMITS));
-        let queue_permit = self.shared.scan_permit(&scans::ranges(request));
-        let state = self.shared.read();
-        permit(&state)?;
-        let horizon = Horizon::at(&state.committed);
-        let request_view = RequestView {
-            state: &state,
-            view: &view,
-            horizon,
-            budget: &budget,
-        };
-        let (succeeded, selected) = request_view.select(request.clone())?;
-        // Open the view while holding the lock, but release the lock before reading the values, so
-        // that a long read does not block writes.
-        let view = view.open()?;
-        drop(state);
-        drop(queue_permit);
-        let mut responses = Vec::with_capacity(selected.len());
-        for selection in selected {
-            let result = selection.choose(&budget)?.read(view)?;
-            let range = result.response(horizon.revision);
-            let response = Some(Response::ResponseRange(range));
-            responses.push(ResponseOp { response });
-        }
-        Ok(TxnResponse {
-            header: header(horizon.revision),
-            succeeded,
-            responses,
-        })
-    }
-
-    /// Returns a view of all committed data.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the store cannot be read.
-    pub fn view(&self) -> io::Result<StoreView> {
-        let state = self.shared.read();
-        let view = self.shared.disk.isolated_view()?;
-        Ok(StoreView::committed(&state, view))
-    }
-
-    /// Returns the store's fatal error, if any. A failed store rejects all requests, and its
-    /// replica must stop.
-    pub fn failure(&self) -> Option<StoreError> {
-        self.shared.health().failure().cloned()
-    }
-
-    /// Waits until the store fails and returns the error.
-    pub async fn failed(&self) -> StoreError {
-        self.shared.health().failed().await
-    }
-
-    /// Returns the latest revision.
-    pub fn revision(&self) -> i64 {
-        self.shared.read().committed.revision
-    }
-
-    /// Returns the compaction revision. Reads below it are rejected.
-    pub fn compacted(&self) -> i64 {
-        self.shared.read().committed.compacted
-    }
-
-    /// Returns the users, roles and permissions.
-    pub fn auth(&self) -> Arc<Auth> {
-        self.shared.read().auth.clone()
-    }
-
-    /// Returns the members' attributes.
-    pub fn attributes(&self) -> Arc<Attributes> {
-        self.shared.read().committed.registry.members.clone()
-    }
-
-    /// Returns the total size of all records that compaction has not removed.
-    pub fn bytes(&self) -> u64 {
-        self.shared.read().bytes
-    }
-
-    /// Returns the size that counts against the quota: the records plus the memory used by leases.
-    pub fn quota_bytes(&self) -> u64 {
-        let state = self.shared.read();
-        state.bytes + state.leases.bytes()
-    }
-
-    /// Returns the number of bytes in use in the file. As in etcd, this is nonzero even for an
-    /// empty store.
-    pub fn used_bytes(&self) -> u64 {
-        self.quota_bytes() + TABLES_BYTES
-    }
-
-    /// Returns the number of keys, excluding deleted keys.
-    pub fn live_keys(&self) -> u64 {
-        self.shared.read().index.live_keys()
-    }
-
-    /// Returns the commit latency histogram.
-    pub fn commit_seconds(&self) -> prometheus::Histogram {
-        self.shared.disk.health().commit_seconds.clone()
-    }
-
-    /// Returns the size of the file.
-    pub fn file_bytes(&self) -> u64 {
-        self.shared.disk.file_bytes()
-    }
-
-    /// Returns whether the disk is full, in which case puts must be rejected.
-    pub fn is_full(&self) -> bool {
-        let unflushed_bytes = self.shared.read().recent_bytes as u64;
-        self.shared.disk.space().is_full(unflushed_bytes)
-    }
-
-    /// Returns the latest compaction revision whose records have been removed from the file.
-    pub fn cleaned(&self) -> i64 {
-        self.shared.read().cleaned
-    }
-
-    /// Waits until the records made obsolete by the compaction at `revision` have been removed from
-    /// the file. Returns `false` if the store is closed or fails first.
-    pub async fn wait_cleaned(&self, revision: i64) -> bool {
-        let mut rounds = self.shared.rounds.subscribe();
-        loop {
-            // Mark the value as seen before checking, so that no round is missed.
-            let is_closed = *rounds.borrow_and_update();
-            if self.failure().is_some() {
-                return false;
-            }
-            if self.cleaned() >= revision {
-                return true;
-            }
-            if is_closed || rounds.changed().await.is_err() {
-                return false;
-            }
-        }
-    }
-
-    /// Defragments the file without blocking reads or writes. Returns `None` if the store is
-    /// closed.
-    pub async fn shrink(&self) -> Option<Result<(), ShrinkError>> {
-        let (sender, receiver) = oneshot::channel();
-        self.shared.signal.shrink(sender);
-        receiver.await.ok()
     }
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use littleraft_test_support::until;
+use tokio::sync::oneshot;
 
 use super::*;
 use crate::store::shrink::Defragmenter;

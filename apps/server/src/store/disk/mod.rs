@@ -1,6 +1,9 @@
 //! The store file: a redb database with a table of records keyed by revision and a table of
 //! metadata.
 
+mod view;
+mod write;
+
 use std::cell::Cell;
 use std::fs;
 use std::io;
@@ -10,8 +13,8 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use redb::backends::FileBackend;
 use redb::{
-    Database, DatabaseError, Durability, Range, ReadOnlyTable, ReadTransaction, ReadableDatabase,
-    ReadableTable, StorageBackend, TableDefinition, WriteTransaction,
+    Database, DatabaseError, ReadTransaction, ReadableDatabase, ReadableTable, StorageBackend,
+    TableDefinition, WriteTransaction,
 };
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
@@ -19,11 +22,13 @@ use rustix::io::Errno;
 use super::checkpoint::{Checkpoint, FORMAT};
 use super::error::StoreError;
 use super::health::{CatchDropPanic, Health};
-use super::record::{Record, Revision};
+use super::record::Revision;
 use super::registry::Registry;
 use super::space::Space;
 use super::sum::Sum;
 use crate::data_dir;
+pub use view::DiskView;
+pub use write::DiskWrite;
 
 const RECORDS: TableDefinition<'_, (i64, u32), &[u8]> = TableDefinition::new("records");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
@@ -53,14 +58,6 @@ pub struct Disk {
     health: Arc<Health>,
 }
 
-/// A consistent view of the file.
-pub struct DiskView {
-    records: CatchDropPanic<ReadOnlyTable<(i64, u32), &'static [u8]>>,
-    /// Keeps the database open, because redb cannot read from a closed file.
-    _database: Arc<CatchDropPanic<Database>>,
-    health: Arc<Health>,
-}
-
 /// A guard that is held while all records are being replaced. Readers see the old records until the
 /// guard is dropped.
 pub struct ReplaceGuard<'a> {
@@ -72,15 +69,6 @@ impl Drop for ReplaceGuard<'_> {
     fn drop(&mut self) {
         *self.disk.old_view.lock() = None;
     }
-}
-
-/// An atomic write transaction.
-pub struct DiskWrite {
-    transaction: CatchDropPanic<WriteTransaction>,
-    /// The checksum of all records after these changes.
-    sum: Cell<Sum>,
-    _database: Arc<CatchDropPanic<Database>>,
-    health: Arc<Health>,
 }
 
 /// Opens or creates the database. A new file is renamed into place only when complete, because a
@@ -368,263 +356,4 @@ fn sum_in(transaction: &WriteTransaction) -> Result<Sum, redb::Error> {
     let stored = meta.get(SUM)?;
     let sum = stored.and_then(|stored| Sum::decode(stored.value()));
     Ok(sum.unwrap_or_default())
-}
-
-impl DiskView {
-    /// Reads a record that must exist.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the record is missing or corrupt, or on an I/O error.
-    pub fn record(&self, revision: Revision) -> Result<Record, StoreError> {
-        let stored = self.health.attempt("read", || {
-            let stored = self.records.get((revision.main, revision.sub))?;
-            Ok(stored.map(|stored| Record::decode(revision, stored.value())))
-        })?;
-        match stored {
-            Some(record) => record.ok_or_else(|| wrong_checksum(&self.health, revision)),
-            None => Err(missing(&self.health, revision)),
-        }
-    }
-
-    /// Returns the corrupt records with their unverified keys, and the checksum of the others.
-    pub(super) fn find_corrupt(&self) -> Result<(Vec<CorruptRecord>, Sum), StoreError> {
-        self.health.attempt("read", || {
-            let mut corrupt = Vec::new();
-            let mut intact = Sum::default();
-            for entry in self.records.iter()? {
-                let (key, stored) = entry?;
-                let (main, sub) = key.value();
-                let stored = stored.value();
-                let revision = Revision { main, sub };
-                match Record::decode(revision, stored) {
-                    Some(_) => intact.add(stored),
-                    None => corrupt.push((revision, Record::unverified_key(stored).to_vec())),
-                }
-            }
-            Ok((corrupt, intact))
-        })
-    }
-
-    /// Iterates over all records, oldest first, verifying each.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the file cannot be read.
-    pub fn records(&self) -> Result<Records<'_>, StoreError> {
-        self.records_from(Revision::default())
-    }
-
-    /// Iterates over the records starting at `revision`, verifying each.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the file cannot be read.
-    pub fn records_from(&self, revision: Revision) -> Result<Records<'_>, StoreError> {
-        let range = self.health.attempt("read", || {
-            let first = (revision.main, revision.sub);
-            Ok(self.records.range(first..)?)
-        })?;
-        Ok(Records {
-            range,
-            last: Revision::default(),
-            sum: Sum::default(),
-            health: &self.health,
-        })
-    }
-}
-
-/// The iterator returned by [`DiskView::records`]. It yields no records after an error.
-pub struct Records<'a> {
-    range: Range<'a, (i64, u32), &'static [u8]>,
-    last: Revision,
-    sum: Sum,
-    health: &'a Health,
-}
-
-impl Records<'_> {
-    /// Returns the checksum of the records read so far.
-    pub fn checksum(&self) -> Sum {
-        self.sum
-    }
-
-    fn read(&mut self) -> Result<Option<(Revision, Record)>, StoreError> {
-        let range = &mut self.range;
-        let sum = &mut self.sum;
-        let stored = self.health.attempt("read", || {
-            let Some(entry) = range.next() else {
-                return Ok(None);
-            };
-            let (key, stored) = entry?;
-            sum.add(stored.value());
-            let (main, sub) = key.value();
-            let revision = Revision { main, sub };
-            Ok(Some((revision, Record::decode(revision, stored.value()))))
-        })?;
-        let Some((revision, record)) = stored else {
-            return Ok(None);
-        };
-        let record = record.ok_or_else(|| wrong_checksum(self.health, revision))?;
-        // When redb rewrites a corrupt page, the new page gets a valid checksum, so also check the
-        // order of the records.
-        if revision <= self.last {
-            let text = format!("the record of revision {revision} is out of order");
-            return Err(self.health.corrupt(text));
-        }
-        self.last = revision;
-        Ok(Some((revision, record)))
-    }
-}
-
-impl Iterator for Records<'_> {
-    type Item = Result<(Revision, Record), StoreError>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        self.read().transpose()
-    }
-}
-
-fn wrong_checksum(health: &Health, revision: Revision) -> StoreError {
-    health.corrupt(format!(
-        "checksum mismatch in the record of revision {revision}"
-    ))
-}
-
-fn missing(health: &Health, revision: Revision) -> StoreError {
-    health.corrupt(format!("the record of revision {revision} is missing"))
-}
-
-impl DiskWrite {
-    /// Returns the checksum of all records, including the changes so far.
-    pub fn sum(&self) -> Sum {
-        self.sum.get()
-    }
-
-    /// Replaces the checksum, after corrupt records have been removed.
-    pub(super) fn set_sum(&self, sum: Sum) {
-        self.sum.set(sum);
-    }
-
-    fn change<T>(
-        &self,
-        work: impl FnOnce(&WriteTransaction) -> Result<T, redb::Error>,
-    ) -> Result<T, StoreError> {
-        self.health.attempt("write", || work(&self.transaction))
-    }
-
-    fn create_tables(self) -> Result<(), StoreError> {
-        self.change(|transaction| {
-            transaction.open_table(RECORDS)?;
-            transaction.open_table(META)?;
-            Ok(())
-        })?;
-        self.finish()
-    }
-
-    /// Removes every record.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the write fails.
-    pub fn clear(&self) -> Result<(), StoreError> {
-        self.change(|transaction| {
-            transaction.delete_table(RECORDS)?;
-            transaction.open_table(RECORDS)?;
-            self.sum.set(Sum::default());
-            Ok(())
-        })
-    }
-
-    /// Inserts records.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the write fails.
-    pub fn insert<'a>(
-        &self,
-        records: impl IntoIterator<Item = &'a (Revision, Record)>,
-    ) -> Result<(), StoreError> {
-        self.change(|transaction| {
-            let mut table = transaction.open_table(RECORDS)?;
-            let mut stored = Vec::new();
-            let mut sum = self.sum.get();
-            for (revision, record) in records {
-                stored.clear();
-                record.encode(*revision, &mut stored);
-                let replaced = table.insert((revision.main, revision.sub), &stored[..])?;
-                replaced.inspect(|old| sum.subtract(old.value()));
-                sum.add(&stored);
-            }
-            self.sum.set(sum);
-            Ok(())
-        })
-    }
-
-    /// Removes records, which must exist.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if a record is missing or the write fails.
-    pub fn remove(&self, revisions: &[Revision]) -> Result<(), StoreError> {
-        let not_found = self.change(|transaction| {
-            let mut table = transaction.open_table(RECORDS)?;
-            let mut sum = self.sum.get();
-            for revision in revisions {
-                match table.remove((revision.main, revision.sub))? {
-                    Some(removed) => sum.subtract(removed.value()),
-                    None => return Ok(Some(*revision)),
-                }
-            }
-            self.sum.set(sum);
-            Ok(None)
-        })?;
-        not_found.map_or(Ok(()), |revision| Err(missing(&self.health, revision)))
-    }
-
-    /// Durably commits the changes together with `checkpoint`.
-    ///
-    /// # Errors
-    ///
-    /// On an I/O error, returns the error and leaves the file unchanged.
-    pub fn commit(self, checkpoint: &Checkpoint) -> Result<(), StoreError> {
-        self.change(|transaction| {
-            let mut meta = transaction.open_table(META)?;
-            meta.insert(CHECKPOINT, &checkpoint.encode()[..])?;
-            meta.insert(REGISTRY, &checkpoint.registry.encode()[..])?;
-            Ok(())
-        })?;
-        self.finish()
-    }
-
-    /// Commits the changes without syncing. They become durable with the next durable commit.
-    ///
-    /// # Errors
-    ///
-    /// On an I/O error, returns the error and leaves the file unchanged.
-    pub fn finish_without_flush(mut self) -> Result<(), StoreError> {
-        let transaction = &mut self.transaction;
-        let unflushed = || Ok(transaction.set_durability(Durability::None)?);
-        self.health.attempt("write", unflushed)?;
-        self.finish()
-    }
-
-    /// Durably commits the changes without updating the checkpoint.
-    ///
-    /// # Errors
-    ///
-    /// On an I/O error, returns the error and leaves the file unchanged.
-    pub fn finish(self) -> Result<(), StoreError> {
-        self.change(|transaction| {
-            let mut meta = transaction.open_table(META)?;
-            meta.insert(SUM, &self.sum.get().encode()[..])?;
-            Ok(())
-        })?;
-        let Self {
-            transaction,
-            health,
-            ..
-        } = self;
-        let _timer = health.commit_seconds.start_timer();
-        health.attempt("write", || Ok(transaction.release().commit()?))
-    }
 }
