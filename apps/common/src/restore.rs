@@ -123,7 +123,7 @@ impl RestoreOptions {
 
     fn backup_args<M: Restorable>(&self) -> Result<RestoreArgs, &'static str> {
         let is_newest = matches!(
-            self.mode.target(self.recovery_target.moment::<M>()),
+            self.mode.target(self.recovery_target.target::<M>()),
             RecoveryTarget::Newest
         );
         let data_dir = self.data_dir.clone();
@@ -150,7 +150,7 @@ impl RestoreOptions {
 
     fn replay<M: Restorable>(&self, parent: &Path) -> Result<ReplayedState<M>, Box<dyn Error>> {
         let archive = self.mode.open(&self.url, &self.recovery_target)?;
-        let target = self.mode.target(self.recovery_target.moment());
+        let target = self.mode.target(self.recovery_target.target());
         match ReplayedState::new(&archive, target, parent, |machine| self.check(machine)) {
             Err(error @ ReplayError::Corrupt(_)) => {
                 Err(format!("{error}, or restore the intact parts with --allow-corruption").into())

@@ -167,15 +167,15 @@ impl Queue {
         permit.expect("semaphore should never be closed")
     }
 
-    fn lock(&self, line: LockKey) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
+    fn lock(&self, key: LockKey) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
         let mut locks = self.locks.lock();
         if locks.len() == locks.capacity() {
-            locks.retain(|_, line| line.strong_count() > 0);
+            locks.retain(|_, lock| lock.strong_count() > 0);
         }
-        let weak = locks.entry(line).or_default();
-        let line = weak.upgrade().unwrap_or_default();
-        *weak = Arc::downgrade(&line);
-        line.lock_owned()
+        let weak = locks.entry(key).or_default();
+        let lock = weak.upgrade().unwrap_or_default();
+        *weak = Arc::downgrade(&lock);
+        lock.lock_owned()
     }
 }
 

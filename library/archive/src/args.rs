@@ -137,7 +137,7 @@ impl RecoveryTargetArgs {
     }
 
     /// Returns the selected recovery target.
-    pub fn moment<M>(&self) -> RecoveryTarget<M> {
+    pub fn target<M>(&self) -> RecoveryTarget<M> {
         let at = self.at.map(RecoveryTarget::At);
         at.or(self.at_cluster_time.map(RecoveryTarget::ClusterTime))
             .unwrap_or(RecoveryTarget::Newest)

@@ -70,7 +70,7 @@ impl Auth for Api {
         {
             Ok(Response::new(AuthenticateResponse {
                 header,
-                token: self.token(&auth, &name).await?,
+                token: self.issue_token(&auth, &name).await?,
             }))
         } else {
             Err(rejected(AuthRejection::Failed.into()))

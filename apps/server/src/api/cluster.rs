@@ -33,7 +33,7 @@ impl Cluster for Api {
         } else {
             NewMemberRole::Voter
         };
-        let added = self.add(&request.peer_ur_ls, role).await?;
+        let added = self.add_member(&request.peer_ur_ls, role).await?;
         Ok(Response::new(added))
     }
 
@@ -119,7 +119,7 @@ pub(super) enum NewMemberRole {
 }
 
 impl Api {
-    pub(super) async fn add(
+    pub(super) async fn add_member(
         &self,
         peer_urls: &[String],
         role: NewMemberRole,

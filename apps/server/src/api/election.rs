@@ -83,7 +83,7 @@ impl Election for Elections {
             .hub
             .permit(&caller, &queue(&name))
             .map_err(rejected)?;
-        let (leader, revision) = self.0.find(oldest(&name)).await?;
+        let (leader, revision) = self.0.find_first(oldest(&name)).await?;
         let kv = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
         let permit = connection
             .response_budget
@@ -103,7 +103,7 @@ impl Election for Elections {
         let termination = self
             .0
             .terminator
-            .next(requires_leader(request.metadata().as_ref()));
+            .wait(requires_leader(request.metadata().as_ref()));
         let caller = caller(&request);
         let name = request.into_inner().name;
         self.0.node.barrier().await?;
@@ -129,7 +129,7 @@ impl Election for Elections {
     ) -> Result<Response<ResignResponse>, Status> {
         let caller = caller(&request);
         let leader = request.into_inner().leader.ok_or_else(no_leader_key)?;
-        let header = self.0.leave(&caller, &leader.key, leader.rev).await?;
+        let header = self.0.leave_queue(&caller, &leader.key, leader.rev).await?;
         Ok(Response::new(ResignResponse { header }))
     }
 }
@@ -157,7 +157,7 @@ impl Api {
             success: vec![op(Op::RequestPut(put))],
             failure: Vec::new(),
         };
-        let proclaimed = self.run(caller, proclaim).await?;
+        let proclaimed = self.run_txn(caller, proclaim).await?;
         if proclaimed.succeeded {
             Ok(proclaimed.header)
         } else {
@@ -172,7 +172,7 @@ impl Api {
         responses: &Sender<Result<LeaderResponse, Status>>,
     ) -> Result<Never, Status> {
         'leaders: loop {
-            let (leader, revision) = self.find(oldest(name)).await?;
+            let (leader, revision) = self.find_first(oldest(name)).await?;
             let Some(leader) = leader else {
                 let any_put = EventFilter {
                     deletions: false,

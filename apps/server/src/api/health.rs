@@ -254,7 +254,7 @@ impl Health for Serving {
         request: tonic::Request<HealthCheckRequest>,
     ) -> Result<tonic::Response<Self::WatchStream>, Status> {
         let is_known = request.get_ref().service.is_empty();
-        let termination = self.0.terminator.next(false);
+        let termination = self.0.terminator.wait(false);
         let initial = (Arc::clone(&self.0), None);
         let changes = stream::unfold(initial, move |(api, last_sent)| async move {
             loop {

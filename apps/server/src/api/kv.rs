@@ -107,7 +107,7 @@ impl Kv for Api {
             .await?
         {
             (permit, CommandResponse::Put(response)) => {
-                let header = self.complete(response.header);
+                let header = self.complete_header(response.header);
                 Ok(permit.attach_to(PutResponse { header, ..response }))
             }
             (_, response) => unreachable!("unexpected response to a put: {response:?}"),
@@ -126,7 +126,7 @@ impl Kv for Api {
         let command = Kind::DeleteRange(request);
         match self.write(&connection, caller, command, kib).await? {
             (permit, CommandResponse::DeleteRange(response)) => {
-                let header = self.complete(response.header);
+                let header = self.complete_header(response.header);
                 Ok(permit.attach_to(DeleteRangeResponse { header, ..response }))
             }
             (_, response) => unreachable!("unexpected response to a deletion: {response:?}"),
@@ -160,7 +160,7 @@ impl Kv for Api {
                 (_, response) => unreachable!("unexpected response to a transaction: {response:?}"),
             }
         };
-        let header = self.complete(response.header);
+        let header = self.complete_header(response.header);
         Ok(permit.attach_to(TxnResponse { header, ..response }))
     }
 
@@ -176,7 +176,7 @@ impl Kv for Api {
                 if physical && !self.reader.wait_cleaned(revision).await {
                     return Err(status::stopped());
                 }
-                let header = self.complete(response.header);
+                let header = self.complete_header(response.header);
                 Ok(Response::new(CompactionResponse { header }))
             }
             response => unreachable!("unexpected response to a compaction: {response:?}"),

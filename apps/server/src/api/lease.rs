@@ -46,7 +46,7 @@ impl Lease for Leases {
         self.0.permit(&caller, &revoke).await?;
         match self.0.node.propose_for(caller, revoke).await? {
             CommandResponse::LeaseRevoke(response) => {
-                let header = self.0.complete(response.header);
+                let header = self.0.complete_header(response.header);
                 Ok(Response::new(LeaseRevokeResponse { header }))
             }
             response => unreachable!("unexpected response to a revocation: {response:?}"),
@@ -63,7 +63,7 @@ impl Lease for Leases {
         let termination = self
             .0
             .terminator
-            .next(requires_leader(request.metadata().as_ref()));
+            .wait(requires_leader(request.metadata().as_ref()));
         let requests = request.into_inner();
         let (responses, receiver) = channel(1);
         let api = Arc::clone(&self.0);
@@ -181,7 +181,7 @@ impl Api {
         }
         match self.node.propose(Kind::LeaseGrant(request)).await? {
             CommandResponse::LeaseGrant(response) => Ok(LeaseGrantResponse {
-                header: self.complete(response.header),
+                header: self.complete_header(response.header),
                 ..response
             }),
             response => unreachable!("unexpected response to a lease grant: {response:?}"),

@@ -29,7 +29,7 @@ impl Lock for Locks {
             key: ticket.key.clone(),
             ..RangeRequest::default()
         };
-        let (found, revision) = self.0.find(own_key).await?;
+        let (found, revision) = self.0.find_first(own_key).await?;
         // The lease may have expired while the client was waiting.
         if found.is_none() {
             return Err(Status::unknown("mutex: session is expired"));
@@ -56,7 +56,7 @@ impl Lock for Locks {
         self.0.permit(&caller, &delete).await?;
         match self.0.node.propose_for(caller, delete).await? {
             CommandResponse::DeleteRange(response) => Ok(Response::new(UnlockResponse {
-                header: self.0.complete(response.header),
+                header: self.0.complete_header(response.header),
             })),
             response => unreachable!("unexpected response to a deletion: {response:?}"),
         }

@@ -166,7 +166,7 @@ impl Api {
     }
 
     /// Fills in the header fields that the store does not set.
-    fn complete(&self, header: Option<ResponseHeader>) -> Option<ResponseHeader> {
+    fn complete_header(&self, header: Option<ResponseHeader>) -> Option<ResponseHeader> {
         Some(self.header(header.map_or(0, |header| header.revision)))
     }
 }

@@ -60,7 +60,7 @@ impl Terminator {
     }
 
     /// Waits until a request must terminate and returns the reason.
-    pub fn next(&self, needs_leader: bool) -> impl Future<Output = Status> + Send + use<> {
+    pub fn wait(&self, needs_leader: bool) -> impl Future<Output = Status> + Send + use<> {
         let mut state = self.0.subscribe();
         async move {
             let is_terminated = |state: &State| match state {

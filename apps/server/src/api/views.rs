@@ -74,5 +74,5 @@ pub fn while_authorized<S: Stream>(
     let reader = api.reader.clone();
     stream
         .take_while(move |_| future::ready(AuthVersion::of(&reader.auth()) == version))
-        .take_until(Box::pin(api.terminator.next(false)))
+        .take_until(Box::pin(api.terminator.wait(false)))
 }

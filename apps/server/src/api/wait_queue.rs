@@ -77,7 +77,7 @@ impl QueueTicket {
             ..RangeRequest::default()
         };
         let response = api
-            .run(
+            .run_txn(
                 &caller,
                 TxnRequest {
                     compare: vec![created_at(&key, 0)],
@@ -111,9 +111,9 @@ impl QueueTicket {
             max_create_revision: self.created - 1,
             ..oldest(name)
         };
-        let mut termination = pin!(self.api.terminator.next(false));
+        let mut termination = pin!(self.api.terminator.wait(false));
         loop {
-            let (found, revision) = self.api.find(before.clone()).await?;
+            let (found, revision) = self.api.find_first(before.clone()).await?;
             let Some(before) = found else {
                 return Ok(());
             };
@@ -147,7 +147,7 @@ impl Drop for QueueTicket {
         let key = self.key.clone();
         let created = self.created;
         tokio::spawn(async move {
-            if let Err(status) = api.leave(&caller, &key, created).await {
+            if let Err(status) = api.leave_queue(&caller, &key, created).await {
                 tracing::debug!(
                     reason = status.message(),
                     "cannot remove the client from the wait queue; its key will be deleted when \
@@ -160,7 +160,7 @@ impl Drop for QueueTicket {
 
 impl Api {
     /// Deletes the client's key if its create revision is still `created`.
-    pub(super) async fn leave(
+    pub(super) async fn leave_queue(
         &self,
         caller: &Caller,
         key: &Bytes,
@@ -175,11 +175,11 @@ impl Api {
             success: vec![op(Request::RequestDeleteRange(delete))],
             failure: Vec::new(),
         };
-        Ok(self.run(caller, leave).await?.header)
+        Ok(self.run_txn(caller, leave).await?.header)
     }
 
     /// Runs a write transaction.
-    pub(super) async fn run(
+    pub(super) async fn run_txn(
         &self,
         caller: &Caller,
         request: TxnRequest,
@@ -188,7 +188,7 @@ impl Api {
         self.permit(caller, &command).await?;
         match self.node.propose_for(caller.clone(), command).await? {
             CommandResponse::Txn(response) => Ok(TxnResponse {
-                header: self.complete(response.header),
+                header: self.complete_header(response.header),
                 ..response
             }),
             response => unreachable!("unexpected response to a transaction: {response:?}"),
@@ -196,7 +196,7 @@ impl Api {
     }
 
     /// Returns the first key of a range from the local store, and the revision of the read.
-    pub(super) async fn find(
+    pub(super) async fn find_first(
         &self,
         request: RangeRequest,
     ) -> Result<(Option<KeyValue>, i64), Status> {

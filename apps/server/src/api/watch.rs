@@ -23,7 +23,7 @@ impl Watch for Watches {
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Response<Responses>, Status> {
         let needs_leader = requires_leader(request.metadata().as_ref());
-        let termination = Box::pin(self.0.terminator.next(needs_leader));
+        let termination = Box::pin(self.0.terminator.wait(needs_leader));
         let credentials = Credentials::of(request.metadata().as_ref(), request.extensions());
         let requests = request.into_inner();
         let api = Arc::clone(&self.0);

@@ -106,7 +106,7 @@ pub fn run(connection: &Connection, command: SnapshotCommand) -> Result<(), Snap
             "can be restored: {}; nothing was changed\n",
             super::check(&args)?
         )),
-        SnapshotCommand::Restore(args) => print(&restored(&restore(&args)?, &args.mode)),
+        SnapshotCommand::Restore(args) => print(&success_message(&restore(&args)?, &args.mode)),
     }
 }
 
@@ -181,7 +181,7 @@ const REVISIONS_CONTINUE: &str = "Revisions and watches continue from the snapsh
      no writes since the snapshot. Otherwise, remove the restored data directory and restore \
      again with --bump-revision 1000000000.\n";
 
-fn restored(restored: &RestoredMember, mode: &RestoreMode) -> String {
+fn success_message(restored: &RestoredMember, mode: &RestoreMode) -> String {
     let RestoredMember {
         id,
         cluster,

@@ -38,7 +38,7 @@ impl PointInTimeArgs {
     pub(super) fn target(&self) -> RecoveryTarget<Store> {
         match self.revision {
             Some(revision) => RecoveryTarget::Revision(revision, Store::revision),
-            None => self.point_in_time.moment(),
+            None => self.point_in_time.target(),
         }
     }
 }

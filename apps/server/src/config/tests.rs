@@ -176,14 +176,14 @@ fn initial_witnesses_are_needed_only_for_bootstrap() {
 
 #[test]
 fn invalid_flags_report_the_reason() {
-    let three = "a=http://h1:2380,b=http://h2:2380";
+    let members = "a=http://h1:2380,b=http://h2:2380";
     let cases: &[(&[&str], &str)] = &[
         (
-            &["--initial-cluster", three],
+            &["--initial-cluster", members],
             "no entry for --name \"default\" (members: ",
         ),
         (
-            &["--name", "a", "--initial-cluster", three],
+            &["--name", "a", "--initial-cluster", members],
             "has a=http://h1:2380, but --initial-advertise-peer-urls",
         ),
         (&["--initial-cluster", "a"], "\"a\" is not of the form"),

@@ -38,7 +38,7 @@ const THROTTLE_DELAY: Duration = Duration::from_millis(5);
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A client's byte stream, in plaintext or TLS.
-pub(super) type Bytes = Either<Stream, Box<TlsStream<Stream>>>;
+pub(super) type Transport = Either<Stream, Box<TlsStream<Stream>>>;
 
 /// The accepted clients of one port.
 pub(crate) type Clients = ReceiverStream<Client>;
@@ -146,8 +146,8 @@ impl ClientLimits {
                 connection: auth_state.number(),
             },
             auth_state,
-            request_budget: self.request_budget.next(),
-            response_budget: self.response_budget.next(),
+            request_budget: self.request_budget.for_new_connection(),
+            response_budget: self.response_budget.for_new_connection(),
             common_name: None,
             is_tls: false,
         }
@@ -182,7 +182,7 @@ impl Connection {
 
 /// A client's connection.
 pub(crate) struct Client {
-    stream: Bytes,
+    stream: Transport,
     authority_filter: AuthorityFilter,
     /// The bytes read since the last pause, counted only while the client is anonymous.
     bytes_since_pause: usize,
@@ -195,7 +195,7 @@ pub(crate) struct Client {
 
 impl Client {
     fn new(
-        stream: Bytes,
+        stream: Transport,
         permit: OwnedSemaphorePermit,
         mut connection: Connection,
         deadline: Instant,
@@ -241,7 +241,7 @@ impl Client {
         stream.peek(&mut prefix).await.is_ok() && prefix == *b"POST"
     }
 
-    fn stream(self: Pin<&mut Self>) -> Pin<&mut Bytes> {
+    fn stream(self: Pin<&mut Self>) -> Pin<&mut Transport> {
         Pin::new(&mut self.get_mut().stream)
     }
 }

@@ -77,7 +77,7 @@ impl MemoryBudget {
     }
 
     /// Creates the budget of another connection, which shares the global limit.
-    pub fn next(&self) -> Self {
+    pub fn for_new_connection(&self) -> Self {
         Self {
             connection: Arc::new(Semaphore::new(CONNECTION_KIB)),
             shared: Arc::clone(&self.shared),
@@ -387,7 +387,8 @@ mod tests {
     #[tokio::test]
     async fn concurrent_responses_share_a_global_limit() {
         let first = MemoryBudget::new();
-        let connections: Vec<MemoryBudget> = (0..2000).map(|_| first.next()).collect();
+        let connections: Vec<MemoryBudget> =
+            (0..2000).map(|_| first.for_new_connection()).collect();
         let permit = connections
             .iter()
             .map_while(|budget| budget.try_take(MIB - 1));
@@ -414,10 +415,10 @@ mod tests {
     async fn stalled_responses_are_evicted_for_waiting_requests() {
         let first = MemoryBudget::new();
         let started_at = Instant::now();
-        let permit = first.next().try_take(64 * MIB - 1);
+        let permit = first.for_new_connection().try_take(64 * MIB - 1);
         let mut slow = body_with_permit(permit.expect("budget should be available"), 32 * MIB);
         let mut bodies = Vec::new();
-        while let Some(permit) = first.next().try_take(64 * MIB - 1) {
+        while let Some(permit) = first.for_new_connection().try_take(64 * MIB - 1) {
             bodies.push(body_with_permit(permit, MIB));
         }
         // The oldest response is read slowly but continuously.
@@ -432,7 +433,7 @@ mod tests {
                 tokio::time::sleep(STALL_TIMEOUT / 10).await;
             }
         };
-        let waiter = first.next();
+        let waiter = first.for_new_connection();
         tokio::select! {
             permit = waiter.take(64 * MIB - 1) => drop(permit.expect("eviction should free memory")),
             () = reading => unreachable!("the read loop never ends"),

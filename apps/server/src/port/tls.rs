@@ -16,7 +16,7 @@ use tokio_rustls::rustls::{CertificateError, Error, ServerConfig};
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
-use super::connections::Bytes;
+use super::connections::Transport;
 use super::listener::Stream;
 use crate::config::{self, AllowedNames, Certificates};
 use crate::data_dir;
@@ -94,7 +94,7 @@ impl Handshakes {
 
     /// Performs a TLS handshake if the port requires TLS or the client initiates a handshake. On
     /// failure, logs the reason and returns `None`.
-    pub(crate) async fn accept(&self, stream: Stream) -> Option<Bytes> {
+    pub(crate) async fn accept(&self, stream: Stream) -> Option<Transport> {
         if self.allows_plaintext && !begins_with_tls(&stream).await.ok()? {
             return Some(Either::Left(stream));
         }

@@ -47,7 +47,7 @@ pub async fn run(api: Arc<Api>, retention: Retention) {
             }
             tracing::info!(revision, "completed automatic compaction");
         }
-        history.compacted();
+        history.record_compaction();
     }
 }
 
@@ -105,7 +105,7 @@ impl History {
     }
 
     /// Records that a compaction has completed.
-    fn compacted(&mut self) {
+    fn record_compaction(&mut self) {
         if let Retention::Time(_) = self.retention {
             self.wait = SAMPLES_PER_PERIOD;
         }
@@ -123,7 +123,7 @@ mod tests {
         let mut compactions = Vec::new();
         for sample in 0..samples {
             if let Some(revision) = history.sample(sample * 10) {
-                history.compacted();
+                history.record_compaction();
                 compactions.push((sample, revision));
             }
         }

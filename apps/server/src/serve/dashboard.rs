@@ -60,7 +60,7 @@ pub fn router(api: &Arc<Api>, config: &Config) -> Router {
 
 /// Reports the lag of the archive to the dashboards, until the server stops.
 pub async fn show_archive_lag(api: Arc<Api>) {
-    while timeout(ARCHIVE_INTERVAL, api.terminator.next(false))
+    while timeout(ARCHIVE_INTERVAL, api.terminator.wait(false))
         .await
         .is_err()
     {

@@ -94,7 +94,7 @@ pub(super) fn serve(
         drop(opened);
         let for_status = replica.clone();
         startup.serve_during_repair(unavailable::repairing(move || for_status.status()));
-        if !runtime.block_on(is_repaired(&replica, stopping.clone())) {
+        if !runtime.block_on(wait_for_repair(&replica, stopping.clone())) {
             break None;
         }
     };
@@ -230,7 +230,7 @@ async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason>
 }
 
 /// Waits for a repair to finish. Returns `false` if it failed or a shutdown signal arrived.
-async fn is_repaired(replica: &Replica<Store>, mut stopping: watch::Receiver<bool>) -> bool {
+async fn wait_for_repair(replica: &Replica<Store>, mut stopping: watch::Receiver<bool>) -> bool {
     tokio::select! {
         _ = wait_for_status(replica, |_| !replica.is_repairing()) => replica.status().stopped.is_none(),
         _ = stopping.wait_for(|stop| *stop) => false,

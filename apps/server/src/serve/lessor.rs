@@ -59,7 +59,7 @@ impl Lessor {
     /// propose a [command](Self::expiry_command) and report the command's
     /// [outcome](Self::handle_outcome).
     pub fn due(&self, time: u64) -> Vec<Lease> {
-        self.reader.take_ended_leases(time, EXPIRED_MAX)
+        self.reader.take_expired_leases(time, EXPIRED_MAX)
     }
 
     /// Returns the command that expires a lease, and the only term in which it may take effect.
@@ -136,11 +136,14 @@ async fn checkpoint_leases(node: &Node, lessor: &Lessor, interval: Option<Durati
 }
 
 async fn expire_leases(node: &Node, reader: &Reader, lessor: &Lessor) -> Result<(), Status> {
-    let mut granted = reader.first_lease_end();
+    let mut first_deadline = reader.first_lease_deadline();
     loop {
-        granted.mark_unchanged();
+        first_deadline.mark_unchanged();
         let now = node.time();
-        match reader.next_lease_end().map(|end| end.saturating_sub(now)) {
+        match reader
+            .next_lease_deadline()
+            .map(|deadline| deadline.saturating_sub(now))
+        {
             Some(0) => {
                 wait_for_keep_alives(node).await?;
                 expire(node, lessor, now).await?;
@@ -148,9 +151,9 @@ async fn expire_leases(node: &Node, reader: &Reader, lessor: &Lessor) -> Result<
             Some(remaining) => {
                 let remaining = Duration::from_nanos(remaining);
                 // Wake up early if another lease now has the earliest deadline.
-                drop(tokio::time::timeout(remaining, granted.changed()).await);
+                drop(tokio::time::timeout(remaining, first_deadline.changed()).await);
             }
-            None if granted.changed().await.is_err() => return Ok(()),
+            None if first_deadline.changed().await.is_err() => return Ok(()),
             None => {}
         }
     }

@@ -90,7 +90,7 @@ impl Budget {
     /// # Errors
     ///
     /// Returns an error if the byte limit is exceeded.
-    pub fn read(&self, version: &Version) -> Result<(), Rejection> {
+    pub fn charge_read(&self, version: &Version) -> Result<(), Rejection> {
         spend(&self.bytes, version.bytes.into())
     }
 }

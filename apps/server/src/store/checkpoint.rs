@@ -68,13 +68,13 @@ impl Checkpoint {
         let (term, body) = body.split_first_chunk::<8>()?;
         let (revision, body) = body.split_first_chunk::<8>()?;
         let (compacted, body) = body.split_first_chunk::<8>()?;
-        let (history, library) = body.split_first_chunk::<4>()?;
+        let (digest, library) = body.split_first_chunk::<4>()?;
         Some(Self {
             position: LogId::new(u64::from_le_bytes(*index), u64::from_le_bytes(*term)),
             library: LibraryState(Bytes::copy_from_slice(library)),
             revision: i64::from_le_bytes(*revision),
             compacted: i64::from_le_bytes(*compacted),
-            digest: u32::from_le_bytes(*history),
+            digest: u32::from_le_bytes(*digest),
             registry: Registry::default(),
         })
     }

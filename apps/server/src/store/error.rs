@@ -164,7 +164,7 @@ impl StoreError {
     }
 
     /// Converts a redb error for the store at `path`.
-    pub(super) fn of(path: &Path, action: &'static str, error: redb::Error) -> Self {
+    pub(super) fn from_redb(path: &Path, action: &'static str, error: redb::Error) -> Self {
         let path = path.to_owned();
         let reason = match error {
             redb::Error::DatabaseAlreadyOpen => return Self::InUse { path },
@@ -218,7 +218,7 @@ mod tests {
     #[test]
     fn only_content_errors_are_corruption() {
         let is_corruption = |error| {
-            let error = StoreError::of(Path::new("store"), "read", error);
+            let error = StoreError::from_redb(Path::new("store"), "read", error);
             matches!(error, StoreError::Corrupt { .. })
         };
         assert!(is_corruption(redb::Error::Corrupted("checksum".into())));

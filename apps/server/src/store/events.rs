@@ -104,7 +104,7 @@ impl MatchedRecord {
     }
 
     /// Converts the record to an event, reading the previous value from `view`.
-    fn event(self, view: Option<&DiskView>) -> Result<Event, StoreError> {
+    fn into_event(self, view: Option<&DiskView>) -> Result<Event, StoreError> {
         let previous = self.previous.zip(view);
         let prev_kv = previous.map(|(found, view)| found.key_value(false, view));
         Ok(Event {
@@ -150,7 +150,7 @@ impl Reader {
         from: i64,
         may_be_large: bool,
     ) -> Result<Events, Rejection> {
-        let (mut written, up_to) = self.written(filter, from)?;
+        let (mut written, up_to) = self.matching_records(filter, from)?;
         let view = if filter.prev_kv {
             self.find_previous(&mut written)?
         } else {
@@ -159,7 +159,9 @@ impl Reader {
         let (count, bytes) = batch_size(&written);
         let is_omitted = bytes > BATCH_BYTES && !may_be_large;
         let rest = written.split_off(if is_omitted { 0 } else { count });
-        let events = written.into_iter().map(|entry| entry.event(view.as_ref()));
+        let events = written
+            .into_iter()
+            .map(|entry| entry.into_event(view.as_ref()));
         Ok(Events {
             events: events.collect::<Result<_, _>>()?,
             up_to: rest.first().map_or(up_to, |entry| entry.revision.main - 1),
@@ -168,7 +170,7 @@ impl Reader {
     }
 
     /// Returns roughly one batch of matching records, and the last revision scanned.
-    fn written(
+    fn matching_records(
         &self,
         filter: &EventFilter,
         from: i64,

@@ -156,7 +156,7 @@ impl Execution<'_> {
 
     /// Publishes the request's writes, if any, as one new revision.
     fn finish(&mut self, start: Revision) {
-        if !self.wrote() {
+        if !self.has_written() {
             return;
         }
         let first = self
@@ -173,13 +173,13 @@ impl Execution<'_> {
         self.state.revision = start.main;
     }
 
-    fn wrote(&self) -> bool {
+    fn has_written(&self) -> bool {
         self.next.sub > 0
     }
 
     /// Returns the revision at which the reads within this request are served.
     fn revision(&self) -> i64 {
-        if self.wrote() {
+        if self.has_written() {
             self.next.main
         } else {
             self.state.revision
@@ -345,7 +345,7 @@ impl Execution<'_> {
     /// the first invalid operation determines the error.
     fn check_plan(&self, plan: &Plan) -> Result<(), Rejection> {
         let mut steps = Vec::new();
-        plan.collect(&mut steps);
+        plan.flatten_into(&mut steps);
         for step in &steps {
             match step {
                 Step::Put(request) => {

@@ -35,7 +35,7 @@ fn commit_seconds() -> Histogram {
 
 impl Health {
     /// Creates the state for a healthy file.
-    pub fn of(path: &Path) -> Arc<Self> {
+    pub fn new(path: &Path) -> Arc<Self> {
         Arc::new(Self {
             path: path.to_owned(),
             failure: OnceLock::new(),
@@ -106,7 +106,7 @@ impl Health {
         }
         match catch_unwind(AssertUnwindSafe(work)) {
             Ok(Ok(done)) => Ok(done),
-            Ok(Err(error)) => Err(self.fail(StoreError::of(&self.path, action, error))),
+            Ok(Err(error)) => Err(self.fail(StoreError::from_redb(&self.path, action, error))),
             Err(_) => {
                 Err(self.corrupt(format!("redb panicked while trying to {action} the store")))
             }

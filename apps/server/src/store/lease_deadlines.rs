@@ -122,7 +122,7 @@ impl Deadlines {
 
     /// Takes up to `max_count` leases whose deadline is at or before `time`, so that their expiry
     /// can be proposed.
-    fn take_ended(&mut self, time: u64, max_count: usize) -> Vec<i64> {
+    fn take_expired(&mut self, time: u64, max_count: usize) -> Vec<i64> {
         let mut ids = Vec::new();
         while ids.len() < max_count
             && let Some((deadline, id)) = self.by_deadline.first().copied()
@@ -195,15 +195,15 @@ impl Reader {
     }
 
     /// Returns the earliest lease deadline. Meaningful only on the leader.
-    pub fn next_lease_end(&self) -> Option<u64> {
+    pub fn next_lease_deadline(&self) -> Option<u64> {
         self.shared.read().leases.deadlines.first()
     }
 
     /// Takes up to `max_count` leases whose deadline is at or before `time`, so that their expiry
     /// can be proposed. These leases cannot be renewed until the outcome of the proposal is known.
-    pub fn take_ended_leases(&self, time: u64, max_count: usize) -> Vec<Lease> {
+    pub fn take_expired_leases(&self, time: u64, max_count: usize) -> Vec<Lease> {
         let leases = &mut self.shared.write().leases;
-        let ids = leases.deadlines.take_ended(time, max_count).into_iter();
+        let ids = leases.deadlines.take_expired(time, max_count).into_iter();
         ids.filter_map(|id| leases.all().get(&id).copied())
             .collect()
     }

@@ -146,7 +146,7 @@ impl Reader {
 
     /// Subscribes to the earliest lease deadline as of the latest commit. Renewed leases may expire
     /// later than reported.
-    pub fn first_lease_end(&self) -> watch::Receiver<Option<u64>> {
-        self.shared.first_lease_end.subscribe()
+    pub fn first_lease_deadline(&self) -> watch::Receiver<Option<u64>> {
+        self.shared.first_lease_deadline.subscribe()
     }
 }

@@ -62,7 +62,7 @@ impl RequestView<'_> {
 
     fn read(&self, version: &Version) -> Result<KeyValue, Rejection> {
         self.budget.charge_keys(1)?;
-        self.budget.read(version)?;
+        self.budget.charge_read(version)?;
         let record = self.state.record(version.revision(), self.view.open()?)?;
         Ok(record.into_key_value(version.revision()))
     }
@@ -163,10 +163,10 @@ pub struct Plan {
 
 impl Plan {
     /// Appends all steps that will run, including nested ones, to `steps`.
-    pub fn collect<'a>(&'a self, steps: &mut Vec<&'a Step>) {
+    pub fn flatten_into<'a>(&'a self, steps: &mut Vec<&'a Step>) {
         for step in &self.steps {
             match step {
-                Step::Txn(plan) => plan.collect(steps),
+                Step::Txn(plan) => plan.flatten_into(steps),
                 step => steps.push(step),
             }
         }

@@ -97,12 +97,12 @@ impl Signal {
         mem::take(&mut self.pending.lock().shrink)
     }
 
-    fn round_done(&self) {
+    fn finish_round(&self) {
         self.pending.lock().rounds += 1;
         self.changed.notify_all();
     }
 
-    fn end(&self) {
+    fn mark_exited(&self) {
         let mut pending = self.pending.lock();
         pending.has_exited = true;
         pending.shrink.clear();
@@ -113,7 +113,7 @@ impl Signal {
 impl Maintenance {
     /// Creates a handle without a thread. The owner must call [`run`] itself.
     pub fn without_thread(shared: &Arc<Shared>) -> Self {
-        shared.signal.end();
+        shared.signal.mark_exited();
         Self {
             shared: Arc::clone(shared),
             thread: None,
@@ -133,7 +133,7 @@ impl Maintenance {
     }
 
     /// Notifies the thread of a commit. Blocks if too much data is unflushed.
-    pub fn committed(&self, recent_bytes: usize, urgent: bool) {
+    pub fn notify_commit(&self, recent_bytes: usize, urgent: bool) {
         let signal = &self.shared.signal;
         let mut pending = signal.pending.lock();
         pending.urgent |= urgent || recent_bytes >= FLUSH_BYTES;
@@ -174,23 +174,23 @@ fn work(shared: &Shared, signal: &Signal, mut defragmenter: Defragmenter) {
             None if defragmenter.is_due(shared) => {}
             None => continue,
         }
-        if !has_space(shared, signal) {
+        if !wait_for_space(shared, signal) {
             break;
         }
         let done = if defragmenter.is_in_progress() {
             flush(shared).map(|()| false)
         } else {
-            round(shared)
+            run_round(shared)
         };
         match done {
             Ok(more) => has_more = more || defragmenter.step(shared),
             // The error has been recorded in `Health`, which stops the replica.
             Err(_) => is_running = false,
         }
-        signal.round_done();
+        signal.finish_round();
         shared.rounds.send_replace(false);
     }
-    signal.end();
+    signal.mark_exited();
     shared.rounds.send_replace(true);
 }
 
@@ -198,11 +198,11 @@ fn work(shared: &Shared, signal: &Signal, mut defragmenter: Defragmenter) {
 ///
 /// A full disk is not fatal, because new records remain in memory and in the log. Space is checked
 /// before each write, because redb cannot continue after a failed write.
-fn has_space(shared: &Shared, signal: &Signal) -> bool {
+fn wait_for_space(shared: &Shared, signal: &Signal) -> bool {
     loop {
         let records = shared.read().recent_bytes as u64 * SPACE_FACTOR;
         let needed = records + shared.disk.file_bytes() / FILE_SIZE_DIVISOR + SPACE_BYTES_MIN;
-        if shared.disk.space().has_for_write(needed) {
+        if shared.disk.space().make_room_for_write(needed) {
             return true;
         }
         let mut pending = signal.pending.lock();
@@ -217,19 +217,19 @@ fn has_space(shared: &Shared, signal: &Signal) -> bool {
 
 /// Writes all committed records to the file, then removes all compacted ones.
 pub fn run(shared: &Shared) -> Result<(), StoreError> {
-    while round(shared)? {}
+    while run_round(shared)? {}
     Ok(())
 }
 
 /// Flushes all committed records, then removes one batch of compacted records. Only one batch is
 /// removed per round, so that new writes do not accumulate in memory. Returns whether compacted
 /// records remain.
-pub fn round(shared: &Shared) -> Result<bool, StoreError> {
+pub fn run_round(shared: &Shared) -> Result<bool, StoreError> {
     flush(shared)?;
     if shared.read().is_clean() {
         return Ok(false);
     }
-    if !shared.disk.space().has(CLEAN_BYTES) {
+    if !shared.disk.space().make_room(CLEAN_BYTES) {
         std::thread::sleep(SPACE_INTERVAL);
         return Ok(true);
     }
@@ -238,7 +238,7 @@ pub fn round(shared: &Shared) -> Result<bool, StoreError> {
 
 pub fn flush(shared: &Shared) -> Result<(), StoreError> {
     if let Some(checkpoint) = write_committed(shared)? {
-        shared.write().flushed(checkpoint);
+        shared.write().mark_flushed(checkpoint);
     }
     Ok(())
 }
@@ -283,7 +283,7 @@ fn clean(shared: &Shared) -> Result<bool, StoreError> {
         write.finish()?;
     }
     let mut state = shared.write();
-    state.cleaned(cleaned);
+    state.cleaned = cleaned;
     // A later compaction may have become durable in the meantime.
     Ok(!state.is_clean())
 }

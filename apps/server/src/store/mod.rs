@@ -113,7 +113,7 @@ pub struct Store {
     reader: Reader,
     maintenance: Maintenance,
     /// A restored snapshot that takes effect at the next commit.
-    restored: Option<PendingRestore>,
+    pending_restore: Option<PendingRestore>,
     /// The staging area for received snapshots. `None` unless the store is in a directory on disk.
     staging: Option<Arc<Staging>>,
 }
@@ -133,7 +133,7 @@ struct Shared {
     /// The latest committed revision.
     latest_revision: watch::Sender<i64>,
     /// The earliest lease deadline.
-    first_lease_end: watch::Sender<Option<u64>>,
+    first_lease_deadline: watch::Sender<Option<u64>>,
     signal: Signal,
 }
 
@@ -145,7 +145,7 @@ impl Shared {
 
     fn write(&self) -> RwLockWriteGuard<'_, State> {
         self.state.try_write().unwrap_or_else(|| {
-            self.long_scans.write_waits();
+            self.long_scans.record_waiting_write();
             self.state.write()
         })
     }
@@ -155,9 +155,9 @@ impl Shared {
     }
 
     /// Notifies subscribers of a commit.
-    fn notify_commit(&self, revision: i64, first_lease_end: Option<u64>) {
+    fn notify_commit(&self, revision: i64, first_lease_deadline: Option<u64>) {
         replace(&self.latest_revision, revision);
-        replace(&self.first_lease_end, first_lease_end);
+        replace(&self.first_lease_deadline, first_lease_deadline);
     }
 }
 
@@ -228,7 +228,7 @@ impl Store {
     ) -> Result<Self, StoreError> {
         let state = State::load(&disk)?;
         let latest_revision = watch::Sender::new(state.committed.revision);
-        let first_lease_end = watch::Sender::new(state.leases.deadlines.first());
+        let first_lease_deadline = watch::Sender::new(state.leases.deadlines.first());
         let state = RwLock::new(state);
         let shared = Arc::new(Shared {
             state,
@@ -236,13 +236,13 @@ impl Store {
             rounds: watch::Sender::default(),
             long_scans: LongScans::default(),
             latest_revision,
-            first_lease_end,
+            first_lease_deadline,
             signal: Signal::default(),
         });
         Ok(Self {
             maintenance: maintain(&shared),
             reader: Reader { shared },
-            restored: None,
+            pending_restore: None,
             staging: None,
         })
     }
@@ -280,7 +280,7 @@ impl Store {
         command: &Bytes,
     ) -> Result<PendingResponse, Rejection> {
         assert!(
-            self.restored.is_none(),
+            self.pending_restore.is_none(),
             "a restored snapshot must be committed before commands are applied"
         );
         let shared = self.shared();
@@ -352,21 +352,21 @@ impl DurableStateMachine for Store {
         if let Some(staging) = &self.staging {
             staging.remove_up_to(up_to.index);
         }
-        if let Some(restored) = self.restored.take() {
-            return self.finish_restore(restored, up_to, library);
+        if let Some(restore) = self.pending_restore.take() {
+            return self.finish_restore(restore, up_to, library);
         }
         if let Some(failure) = self.shared().health().failure() {
             return Err(failure.clone().into());
         }
         let mut state = self.shared().write();
-        let compacted = state.compacted > state.committed.compacted;
+        let has_compacted = state.compacted > state.committed.compacted;
         state.committed = state.checkpoint(up_to, library);
         let recent_bytes = state.recent_bytes;
         let revision = state.revision;
-        let first_lease_end = state.leases.deadlines.first();
+        let first_lease_deadline = state.leases.deadlines.first();
         drop(state);
-        self.shared().notify_commit(revision, first_lease_end);
-        self.maintenance.committed(recent_bytes, compacted);
+        self.shared().notify_commit(revision, first_lease_deadline);
+        self.maintenance.notify_commit(recent_bytes, has_compacted);
         Ok(())
     }
 

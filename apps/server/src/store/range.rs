@@ -144,7 +144,7 @@ impl Selection {
             self.sort_and_truncate();
         }
         let mut found = self.found.iter();
-        found.try_for_each(|found| budget.read(&found.version))?;
+        found.try_for_each(|found| budget.charge_read(&found.version))?;
         Ok(self)
     }
 

@@ -39,23 +39,23 @@ impl Store {
         records: impl Iterator<Item = io::Result<(Revision, Record)>>,
     ) -> io::Result<()> {
         // Only one write transaction can be open at a time.
-        self.restored = None;
+        self.pending_restore = None;
         let write = self.shared().disk.write()?;
         write.clear()?;
         let state = fill(checkpoint, records, |chunk| Ok(write.insert(chunk)?))?;
-        self.restored = Some(PendingRestore::Written((write, state).into()));
+        self.pending_restore = Some(PendingRestore::Written((write, state).into()));
         Ok(())
     }
 
     /// Reads a snapshot. For a staged snapshot, the stream contains only the name of the staged
     /// file.
     pub(super) fn begin_restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
-        self.restored = None;
+        self.pending_restore = None;
         let mut head = Vec::new();
         snapshot.take(NAME_BYTES_MAX).read_to_end(&mut head)?;
         if let (true, Some(staging)) = (head.starts_with(RECEIVED.as_bytes()), &self.staging) {
             let file = staging.take(&String::from_utf8_lossy(&head))?;
-            self.restored = Some(PendingRestore::Staged(file.into()));
+            self.pending_restore = Some(PendingRestore::Staged(file.into()));
             return Ok(());
         }
         let mut stream = head.chain(snapshot);
@@ -67,12 +67,12 @@ impl Store {
     /// new state with the new records.
     pub(super) fn finish_restore(
         &self,
-        restored: PendingRestore,
+        restore: PendingRestore,
         up_to: LogId,
         library: &LibraryState,
     ) -> io::Result<()> {
         let disk = &self.shared().disk;
-        match restored {
+        match restore {
             PendingRestore::Written(written) => {
                 let (write, mut state) = *written;
                 let guard = disk.begin_replace(write, state.place_at(up_to, library))?;
@@ -99,14 +99,14 @@ impl Store {
         publish_records: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
         let revision = state.revision;
-        let first_lease_end = state.leases.deadlines.first();
+        let first_lease_deadline = state.leases.deadlines.first();
         let mut current = self.shared().write();
         publish_records()?;
         let previous = mem::replace(&mut *current, state);
         drop(current);
         // Dropping the old state is slow, so do it outside the lock.
         drop(previous);
-        self.shared().notify_commit(revision, first_lease_end);
+        self.shared().notify_commit(revision, first_lease_deadline);
         Ok(())
     }
 }

@@ -34,7 +34,7 @@ pub struct LongScans {
 
 impl LongScans {
     /// Records that a write is waiting for the store's lock.
-    pub fn write_waits(&self) {
+    pub fn record_waiting_write(&self) {
         self.write_has_waited.store(true, Ordering::Relaxed);
     }
 
@@ -181,7 +181,7 @@ mod tests {
         assert_eq!(*scans.not_before.lock(), None);
         let mut permit = scans.scan_permit();
         permit.started_at -= long;
-        scans.write_waits();
+        scans.record_waiting_write();
         let ended = Instant::now();
         drop(permit);
         assert!(scans.scan_permit().started_at >= ended + long);

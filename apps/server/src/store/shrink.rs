@@ -21,7 +21,7 @@ use super::record::Revision;
 /// The file is defragmented automatically when its size exceeds this multiple of the total record
 /// size, plus [`SPARE_BYTES`]. A newly defragmented file is below that threshold even in the worst
 /// case.
-const WASTE: u64 = 4;
+const WASTE_FACTOR: u64 = 4;
 const SPARE_BYTES: u64 = 64 << 20;
 /// The number of bytes copied per step. New records are not flushed during a step.
 const CHUNK_BYTES: usize = 4 << 20;
@@ -35,7 +35,7 @@ pub type ShrinkReply = oneshot::Sender<Result<(), ShrinkError>>;
 
 /// Defragments the file on request, or automatically when enough space is wasted.
 pub struct Defragmenter {
-    copy: Option<Copy>,
+    copy: Option<PartialCopy>,
     /// Pending defragmentation requests.
     pub(super) pending: Vec<ShrinkReply>,
     /// The file size after the last defragmentation. The file is not defragmented automatically
@@ -72,7 +72,7 @@ impl Defragmenter {
     fn is_worthwhile(&self, shared: &Shared) -> bool {
         let bytes = shared.disk.file_bytes();
         let records = shared.read().bytes;
-        bytes > WASTE * records + SPARE_BYTES
+        bytes > WASTE_FACTOR * records + SPARE_BYTES
             && bytes >= 2 * self.bytes_after
             && Instant::now() >= self.retry_at
     }
@@ -110,9 +110,9 @@ impl Defragmenter {
         }
         let copy = match &mut self.copy {
             Some(copy) => copy,
-            none => none.insert(Copy::begin(path(shared))?),
+            none => none.insert(PartialCopy::begin(path(shared))?),
         };
-        if !copy.next(&shared.disk)? {
+        if !copy.copy_batch(&shared.disk)? {
             return Ok(false);
         }
         let has_replaced = copy.replace(&shared.disk)?;
@@ -137,16 +137,17 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// A partially written replacement file.
-struct Copy {
+struct PartialCopy {
     path: PathBuf,
     disk: Disk,
     /// The first revision that has not been copied yet.
     next: Revision,
 }
 
-impl Copy {
+impl PartialCopy {
     fn begin(path: PathBuf) -> Result<Self, StoreError> {
-        remove(&path).map_err(|error| StoreError::of(&path, "remove", redb::Error::Io(error)))?;
+        remove(&path)
+            .map_err(|error| StoreError::from_redb(&path, "remove", redb::Error::Io(error)))?;
         Ok(Self {
             disk: Disk::open(&path)?,
             path,
@@ -155,7 +156,7 @@ impl Copy {
     }
 
     /// Copies the next batch of records. Returns whether the copy is complete.
-    fn next(&mut self, old: &Disk) -> Result<bool, StoreError> {
+    fn copy_batch(&mut self, old: &Disk) -> Result<bool, StoreError> {
         let view = old.view()?;
         let mut chunk = Vec::new();
         let mut bytes = 0;
@@ -178,7 +179,7 @@ impl Copy {
     fn replace(&mut self, old: &Disk) -> Result<bool, StoreError> {
         // Block all other writes to the old file.
         let old_write = old.write()?;
-        while !self.next(old)? {}
+        while !self.copy_batch(old)? {}
         let write = self.disk.write()?;
         if write.sum() != old_write.sum() {
             return Ok(false);
@@ -189,7 +190,7 @@ impl Copy {
     }
 }
 
-impl Drop for Copy {
+impl Drop for PartialCopy {
     fn drop(&mut self) {
         // After a successful replacement, the path no longer exists. If removal fails, the file is
         // removed on the next start.

@@ -76,18 +76,21 @@ impl StoreView {
         }
     }
 
-    fn each(&self, each: &mut dyn FnMut(Revision, &Record) -> io::Result<()>) -> io::Result<()> {
+    fn for_each_record(
+        &self,
+        visit: &mut dyn FnMut(Revision, &Record) -> io::Result<()>,
+    ) -> io::Result<()> {
         let first_recent = self.recent.first().map(|(revision, _)| *revision);
         for record in self.view.records()? {
             let (revision, record) = record?;
             // A record can be both in the file and in memory for a short time after a flush.
             if first_recent.is_none_or(|first| revision < first) {
-                each(revision, &record)?;
+                visit(revision, &record)?;
             }
         }
         self.recent
             .iter()
-            .try_for_each(|(revision, record)| each(*revision, record))
+            .try_for_each(|(revision, record)| visit(*revision, record))
     }
 }
 
@@ -102,7 +105,7 @@ impl Snapshot for StoreView {
         out.write_all(&(registry.len() as u32).to_le_bytes())?;
         out.write_all(&registry)?;
         let mut stored = Vec::new();
-        self.each(&mut |revision, record| {
+        self.for_each_record(&mut |revision, record| {
             stored.clear();
             record.encode(revision, &mut stored);
             out.write_all(&(stored.len() as u32).to_le_bytes())?;

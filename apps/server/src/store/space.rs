@@ -30,9 +30,9 @@ pub struct Space {
     /// Whether the last write lacked space, or the disk has no room for a complete reserve.
     full: AtomicBool,
     /// Whether free space was insufficient at the last check that a request triggered.
-    /// `checked` holds the time of that check.
+    /// `checked_at` holds the time of that check.
     is_low: AtomicBool,
-    checked: Mutex<Option<Instant>>,
+    checked_at: Mutex<Option<Instant>>,
     /// Whether the last attempt to resize the reserve has failed.
     is_failing: AtomicBool,
 }
@@ -47,7 +47,7 @@ impl Space {
             has_reserve: false,
             full: AtomicBool::new(false),
             is_low: AtomicBool::new(false),
-            checked: Mutex::default(),
+            checked_at: Mutex::default(),
             is_failing: AtomicBool::new(false),
         }
     }
@@ -71,8 +71,8 @@ impl Space {
     /// deletion can free any space until they have been flushed.
     pub fn is_full(&self, unflushed_bytes: u64) -> bool {
         // Never wait for another thread's check, because the file system may hang.
-        if let Some(mut checked) = self.checked.try_lock()
-            && checked.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL)
+        if let Some(mut checked_at) = self.checked_at.try_lock()
+            && checked_at.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL)
         {
             // The additional multiple is a margin for the puts that are in progress.
             let needed = unflushed_bytes * (SPACE_FACTOR + 1);
@@ -80,13 +80,13 @@ impl Space {
                 usage.free < SPACE_BYTES_MIN || usage.free + usage.reserved < needed
             });
             self.is_low.store(is_low, Ordering::Relaxed);
-            *checked = Some(Instant::now());
+            *checked_at = Some(Instant::now());
         }
         self.full.load(Ordering::Relaxed) || self.is_low.load(Ordering::Relaxed)
     }
 
     /// Returns whether `bytes` can be written, releasing any shortfall from the reserve.
-    pub fn has(&self, bytes: u64) -> bool {
+    pub fn make_room(&self, bytes: u64) -> bool {
         let Some(usage) = self.usage() else {
             return self.has_unreserved(bytes);
         };
@@ -103,13 +103,13 @@ impl Space {
 
     /// Checks for space before a write and records the result for [`is_full`](Self::is_full). Part
     /// of the reserve is released for the log even if there is not enough space for the write.
-    pub fn has_for_write(&self, bytes: u64) -> bool {
-        let has = self.has(bytes);
-        if !has {
+    pub fn make_room_for_write(&self, bytes: u64) -> bool {
+        let has_room = self.make_room(bytes);
+        if !has_room {
             self.resize(|usage| usage.target().min(usage.reserved));
         }
-        self.track(!has);
-        has
+        self.update_full(!has_room);
+        has_room
     }
 
     /// Replenishes the reserve if there is room, or releases part of the reserve if the disk is
@@ -117,7 +117,7 @@ impl Space {
     /// the reserve could take space that a pending write is relying on.
     pub fn maintain_reserve(&self) {
         self.resize(Usage::target);
-        self.track(false);
+        self.update_full(false);
     }
 
     fn resize(&self, target: fn(Usage) -> u64) {
@@ -145,7 +145,7 @@ impl Space {
         Some(self.reserve.usage().ok()?.free)
     }
 
-    fn track(&self, lacks_space: bool) {
+    fn update_full(&self, lacks_space: bool) {
         let was_full = self.full.load(Ordering::Relaxed);
         let full = lacks_space || self.usage().is_some_and(|usage| usage.is_full(was_full));
         if self.full.swap(full, Ordering::Relaxed) != full {
@@ -182,13 +182,13 @@ mod tests {
         let dir = dir.path();
         let space = Space::with_reserve(&dir.join("store"));
         fs::remove_file(dir.join("reserve")).expect("reserve should exist");
-        let has = space.has_for_write(1);
+        let has_room = space.make_room_for_write(1);
         let is_full = space.is_full(0);
         space.maintain_reserve();
         let is_recreated = dir.join("reserve").exists();
         assert!(
-            has && !is_full && is_recreated,
-            "{has} {is_full} {is_recreated}"
+            has_room && !is_full && is_recreated,
+            "{has_room} {is_full} {is_recreated}"
         );
     }
 }

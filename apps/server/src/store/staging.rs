@@ -148,7 +148,7 @@ fn write(path: &Path, snapshot: &mut dyn Read) -> io::Result<(Disk, State)> {
         }
         let write = disk.write()?;
         write.insert(chunk)?;
-        Ok(write.finish_without_flush()?)
+        Ok(write.finish_without_sync()?)
     })?;
     disk.write()?.commit(&checkpoint)?;
     Ok((disk, state))

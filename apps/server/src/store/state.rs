@@ -201,14 +201,9 @@ impl State {
         })
     }
 
-    /// Records that cleanup of the file is complete up to `revision`.
-    pub fn cleaned(&mut self, revision: i64) {
-        self.cleaned = revision;
-    }
-
     /// Drops flushed records from memory. Does nothing if a snapshot has replaced them in the
     /// meantime.
-    pub fn flushed(&mut self, checkpoint: Checkpoint) {
+    pub fn mark_flushed(&mut self, checkpoint: Checkpoint) {
         if checkpoint.position < self.durable.position {
             return;
         }

@@ -31,7 +31,7 @@ impl EventFollower {
         let mailbox = hub.open();
         let has_keys = hub.add(&filter, WATCH, &mailbox);
         assert!(has_keys, "watched range must not be empty");
-        if from <= hub.revisions().0 {
+        if from <= hub.revision() {
             mailbox.put(WATCH, from);
         }
         Self {

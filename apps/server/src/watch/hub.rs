@@ -69,7 +69,7 @@ impl Hub {
 
     async fn dispatch_up_to(&self, latest: i64) -> Result<(), Status> {
         let all = EventFilter::all();
-        while self.dispatched() < latest && !self.skip(latest) {
+        while self.dispatched() < latest && !self.skip_if_idle(latest) {
             match self.source.read(&all, self.dispatched() + 1, true).await? {
                 Some(Events { events, up_to, .. }) => self.wake(&events, up_to),
                 None => self.wake_all(latest),
@@ -79,7 +79,7 @@ impl Hub {
     }
 
     /// If there are no watches, skips ahead to `latest` and returns `true`.
-    fn skip(&self, latest: i64) -> bool {
+    fn skip_if_idle(&self, latest: i64) -> bool {
         let watches = self.watches.lock();
         let is_idle = watches.max_interval_end().is_none();
         if is_idle {
@@ -196,8 +196,13 @@ impl Hub {
         );
     }
 
-    /// Returns the latest revision and the compaction revision.
-    pub fn revisions(&self) -> (i64, i64) {
-        (self.reader.revision(), self.reader.compacted())
+    /// Returns the latest revision.
+    pub fn revision(&self) -> i64 {
+        self.reader.revision()
+    }
+
+    /// Returns the compaction revision.
+    pub fn compacted(&self) -> i64 {
+        self.reader.compacted()
     }
 }

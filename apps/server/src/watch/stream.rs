@@ -160,7 +160,7 @@ impl Stream {
             Some(RequestUnion::CreateRequest(request)) => self.create(request),
             Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id),
             Some(RequestUnion::ProgressRequest(_)) => {
-                let (last, _) = self.hub.revisions();
+                let last = self.hub.revision();
                 let first = self
                     .pending_progress
                     .map_or(last, |pending_progress| pending_progress.first);
@@ -190,7 +190,7 @@ impl Stream {
             None
         };
         // The watch is already registered, so the hub dispatches every write after this revision.
-        let (revision, _) = self.hub.revisions();
+        let revision = self.hub.revision();
         self.responses.push_back(WatchResponse {
             created: true,
             watch_id: if rejection.is_some() { NO_WATCH } else { id },
@@ -240,7 +240,7 @@ impl Stream {
             self.responses.push_back(WatchResponse {
                 watch_id: id,
                 canceled: true,
-                ..self.response(self.hub.revisions().0)
+                ..self.response(self.hub.revision())
             });
         }
     }
@@ -295,7 +295,7 @@ impl Stream {
     /// Cancels a watch whose next events have been compacted.
     fn end_compacted(&mut self, id: i64) {
         self.end(id);
-        let (_, compact_revision) = self.hub.revisions();
+        let compact_revision = self.hub.compacted();
         self.responses.push_back(WatchResponse {
             watch_id: id,
             canceled: true,

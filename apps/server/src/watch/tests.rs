@@ -10,22 +10,22 @@ use crate::command::command::Kind;
 use crate::store::{EventFilter, Store, encode};
 
 /// A replica's store.
-struct Copy {
+struct TestStore {
     store: Store,
     index: u64,
 }
 
-impl Copy {
+impl TestStore {
     fn with_puts(count: usize) -> Self {
         let store = Store::in_memory().expect("in-memory store should not fail");
-        let mut copy = Self { store, index: 0 };
+        let mut replica = Self { store, index: 0 };
         for _ in 0..count {
-            copy.apply(Kind::Put(PutRequest {
+            replica.apply(Kind::Put(PutRequest {
                 key: "key".into(),
                 ..PutRequest::default()
             }));
         }
-        copy
+        replica
     }
 
     fn apply(&mut self, command: Kind) {
@@ -64,7 +64,7 @@ impl Copy {
 /// Reads pending events as a stream would. Returns their revisions, or `None` if they have been
 /// compacted.
 async fn read(hub: &Hub, mailbox: &Mailbox) -> Option<Vec<i64>> {
-    hub.wait_dispatched(hub.revisions().0).await;
+    hub.wait_dispatched(hub.revision()).await;
     let mut revisions = Vec::new();
     let mut next = mailbox.take().await.1;
     while next <= hub.dispatched() {
@@ -80,8 +80,8 @@ async fn read(hub: &Hub, mailbox: &Mailbox) -> Option<Vec<i64>> {
 /// records.
 #[tokio::test]
 async fn watch_continues_across_snapshot_install() {
-    let mut lagging = Copy::with_puts(3);
-    let mut leader = Copy::with_puts(50_000);
+    let mut lagging = TestStore::with_puts(3);
+    let mut leader = TestStore::with_puts(50_000);
     let hub = Arc::new(Hub::new(lagging.store.reader(), Duration::from_secs(1)));
     let mailbox = hub.open();
     assert!(hub.add(&EventFilter::all(), 0, &mailbox));
@@ -113,17 +113,17 @@ async fn watch_continues_across_snapshot_install() {
 /// response.
 #[tokio::test]
 async fn large_response_holds_a_memory_permit() {
-    let mut copy = Copy::with_puts(1);
-    copy.apply(Kind::Put(PutRequest {
+    let mut replica = TestStore::with_puts(1);
+    replica.apply(Kind::Put(PutRequest {
         key: "key".into(),
         value: vec![0; 1 << 20].into(),
         ..PutRequest::default()
     }));
-    copy.apply(Kind::DeleteRange(DeleteRangeRequest {
+    replica.apply(Kind::DeleteRange(DeleteRangeRequest {
         key: "key".into(),
         ..DeleteRangeRequest::default()
     }));
-    let hub = Hub::new(copy.store.reader(), Duration::from_secs(1));
+    let hub = Hub::new(replica.store.reader(), Duration::from_secs(1));
     let filter = EventFilter {
         puts: false,
         ..EventFilter::all()
@@ -143,19 +143,22 @@ async fn large_response_holds_a_memory_permit() {
 /// The hub dispatches revisions before it updates `dispatched`. In that interval, a batch of events
 /// may end at the last flushed revision, and the watch must still read the later revisions.
 #[tokio::test]
-async fn watch_reads_events_dispatched_before_seen_is_updated() {
-    let mut copy = Copy::with_puts(0);
-    let hub = Hub::new(copy.store.reader(), Duration::from_secs(1));
+async fn watch_reads_events_during_a_dispatch() {
+    let mut replica = TestStore::with_puts(0);
+    let hub = Hub::new(replica.store.reader(), Duration::from_secs(1));
     let mailbox = hub.open();
     let filter = EventFilter::all();
     assert!(hub.add(&filter, 0, &mailbox));
     for key in ["a", "b", "c", "d", "e"] {
-        copy.apply(Kind::Put(PutRequest {
+        replica.apply(Kind::Put(PutRequest {
             key: key.into(),
             ..PutRequest::default()
         }));
         if key == "c" {
-            copy.store.flush().expect("in-memory store should not fail");
+            replica
+                .store
+                .flush()
+                .expect("in-memory store should not fail");
         }
     }
     // Simulate the hub's dispatch.

@@ -139,7 +139,7 @@ impl Watchers {
         // Wait until the watch hub is idle, because concurrent access to the simulated disk would
         // make the run nondeterministic.
         let response = async {
-            hub.wait_dispatched(hub.revisions().0).await;
+            hub.wait_dispatched(hub.revision()).await;
             watcher.follow.next().await
         };
         let response = self.runtime.block_on(async {

@@ -38,7 +38,7 @@ impl ExportOptions {
         let database = ArchivedDatabase::fetch(
             &archive,
             name,
-            self.recovery_target.moment(),
+            self.recovery_target.target(),
             scratch.path(),
         )?;
         database.file.as_file().sync_all()?;

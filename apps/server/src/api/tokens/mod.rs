@@ -77,7 +77,7 @@ impl Api {
 
     /// Issues a token for an authenticated user. If this member has just started, it may first have
     /// to publish the public key that verifies its tokens.
-    pub(super) async fn token(&self, auth: &Auth, user: &str) -> Result<String, Status> {
+    pub(super) async fn issue_token(&self, auth: &Auth, user: &str) -> Result<String, Status> {
         let own = self.own_attributes();
         let public = own.token_key.as_ref().map(|key| key.public.clone());
         if public.is_some() && public != self.token_key(own.id) {

@@ -16,7 +16,7 @@ const AUTHORITY_INDEX: usize = 1;
 const COMPRESSED: u8 = 0x80;
 /// The maximum number of continuation bytes in an integer. The HTTP/2 library rejects longer
 /// integers.
-const NUMBER_BYTES_MAX: usize = 4;
+const INTEGER_BYTES_MAX: usize = 4;
 
 /// The length of the shortest Huffman code in bits.
 const CODE_BITS_MIN: usize = 5;
@@ -37,19 +37,19 @@ const CHARACTERS: [&[u8]; 11] = [
 ];
 
 /// Overwrites the authority in a header block if the HTTP/2 library would reject it.
-pub(super) fn overwrite_rejected_name(fields: &mut [u8]) {
-    let Some((at, name)) = find_name(fields) else {
+pub(super) fn overwrite_invalid_authority(fields: &mut [u8]) {
+    let Some((at, authority)) = find_authority(fields) else {
         return;
     };
-    let Some(text) = name.text() else {
+    let Some(text) = authority.text() else {
         return;
     };
-    let length = name.bytes.len();
+    let length = authority.bytes.len();
     // The client computes the size of its dynamic table from the decoded length of the authority.
     // The replacement must not exceed that length, because the server's table would otherwise evict
     // fields that the client still references.
     if Authority::try_from(&*text).is_err() && length <= text.len() {
-        let value = at + name.length_bytes;
+        let value = at + authority.length_bytes;
         fields[at] &= !COMPRESSED;
         fields[value..value + length].fill(b'x');
     }
@@ -57,7 +57,7 @@ pub(super) fn overwrite_rejected_name(fields: &mut [u8]) {
 
 /// Returns the authority's offset and value, or `None` if the client references a previously sent
 /// value.
-fn find_name(fields: &[u8]) -> Option<(usize, Text<'_>)> {
+fn find_authority(fields: &[u8]) -> Option<(usize, Literal<'_>)> {
     let mut rest = fields;
     loop {
         let (index_bits, has_value) = match *rest.first()? {
@@ -67,31 +67,31 @@ fn find_name(fields: &[u8]) -> Option<(usize, Text<'_>)> {
             0x20.. => (5, false),
             _ => (4, true),
         };
-        let index = take_number(&mut rest, index_bits)?;
+        let index = take_integer(&mut rest, index_bits)?;
         if !has_value {
             continue;
         }
-        let is_name = match index {
-            0 => take_text(&mut rest)?.text()? == AUTHORITY,
+        let is_authority = match index {
+            0 => take_literal(&mut rest)?.text()? == AUTHORITY,
             index => index == AUTHORITY_INDEX,
         };
         let at = fields.len() - rest.len();
-        let value = take_text(&mut rest)?;
-        if is_name {
+        let value = take_literal(&mut rest)?;
+        if is_authority {
             return Some((at, value));
         }
     }
 }
 
 /// A string literal as sent on the wire.
-struct Text<'a> {
+struct Literal<'a> {
     bytes: &'a [u8],
     is_compressed: bool,
     /// The size of the length prefix.
     length_bytes: usize,
 }
 
-impl<'a> Text<'a> {
+impl<'a> Literal<'a> {
     /// Decodes the string. Returns `None` if it contains a character with a long Huffman code.
     fn text(&self) -> Option<Cow<'a, [u8]>> {
         if self.is_compressed {
@@ -102,13 +102,13 @@ impl<'a> Text<'a> {
     }
 }
 
-fn take_text<'a>(fields: &mut &'a [u8]) -> Option<Text<'a>> {
+fn take_literal<'a>(fields: &mut &'a [u8]) -> Option<Literal<'a>> {
     let before = fields.len();
     let is_compressed = fields.first()? & COMPRESSED != 0;
-    let length = take_number(fields, 7)?;
+    let length = take_integer(fields, 7)?;
     let length_bytes = before - fields.len();
     let bytes = fields.split_off(..length)?;
-    Some(Text {
+    Some(Literal {
         bytes,
         is_compressed,
         length_bytes,
@@ -118,13 +118,13 @@ fn take_text<'a>(fields: &mut &'a [u8]) -> Option<Text<'a>> {
 /// Consumes an HPACK integer with a prefix of `bits` bits. If all prefix bits are set, continuation
 /// bytes follow and add 7 bits each, least significant first. The high bit of a continuation byte
 /// indicates that another byte follows.
-fn take_number(fields: &mut &[u8], bits: u32) -> Option<usize> {
+fn take_integer(fields: &mut &[u8], bits: u32) -> Option<usize> {
     let mask = (1 << bits) - 1;
     let mut number = usize::from(fields.split_off_first()? & mask);
     if number < usize::from(mask) {
         return Some(number);
     }
-    for position in 0..NUMBER_BYTES_MAX {
+    for position in 0..INTEGER_BYTES_MAX {
         let byte = fields.split_off_first()?;
         number += usize::from(byte & 0x7f) << (7 * position);
         if byte & 0x80 == 0 {

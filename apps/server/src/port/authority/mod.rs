@@ -107,7 +107,7 @@ impl AuthorityFilter {
                 let Some(fields) = payload.get_mut(..length) else {
                     return at;
                 };
-                hpack::overwrite_rejected_name(fields);
+                hpack::overwrite_invalid_authority(fields);
             }
             self.until_frame = FRAME_HEADER_BYTES + length;
         }

@@ -13,7 +13,7 @@ use super::*;
 type Field = (Vec<u8>, Vec<u8>);
 
 const NAME: &[u8] = b":authority";
-const HEALTHY: &[&[u8]] = &[
+const VALID: &[&[u8]] = &[
     b"127.0.0.1:2379",
     b"localhost",
     b"[::1]:2379",
@@ -25,7 +25,7 @@ const REJECTED: &[&[u8]] = &[
     b"#initially=[https://etcd-0.etcd:2379;https://etcd-1.etcd:2379;https://etcd-2.etcd:2379;https://etcd-3.etcd:2379;https://etcd-4.etcd:2379]",
 ];
 /// Enough requests to overflow the dynamic table.
-const CALLS: usize = 300;
+const REQUESTS: usize = 300;
 /// The minimum amount of random input needed to generate the requests of one connection.
 const INPUT_BYTES_MIN: u64 = 16 << 10;
 
@@ -46,13 +46,14 @@ fn overwritten(sent: &[u8], chunk_bytes: usize, read_bytes: usize) -> Vec<u8> {
         let (mut client, mut server) = tokio::io::duplex(chunk_bytes);
         let send = async move { client.write_all(sent).await.expect("write should succeed") };
         let receive = async {
-            let mut names = AuthorityFilter::new();
+            let mut filter = AuthorityFilter::new();
             let mut received = Vec::new();
             loop {
                 let mut bytes = vec![0; read_bytes];
                 let mut buffer = ReadBuf::new(&mut bytes);
-                let read =
-                    poll_fn(|context| names.poll_read(Pin::new(&mut server), context, &mut buffer));
+                let read = poll_fn(|context| {
+                    filter.poll_read(Pin::new(&mut server), context, &mut buffer)
+                });
                 read.await.expect("read should succeed");
                 match buffer.filled() {
                     [] => return received,
@@ -96,7 +97,7 @@ fn requests(draw: &mut Unstructured<'_>, names: &[&[u8]]) -> Result<Requests> {
     let name = *draw.choose(names)?;
     let mut all = Vec::new();
     let mut sent = [PREFACE, &frame(4, &[])].concat();
-    for call in 0..CALLS {
+    for request in 0..REQUESTS {
         let mut block = Vec::new();
         if draw.ratio(1, 200)? {
             let size = draw.int_in_range(0..=4096)?;
@@ -113,7 +114,7 @@ fn requests(draw: &mut Unstructured<'_>, names: &[&[u8]]) -> Result<Requests> {
                     .into(),
             ),
             (NAME.into(), name.into()),
-            (b"grpc-timeout".into(), format!("{call}m").into()),
+            (b"grpc-timeout".into(), format!("{request}m").into()),
         ];
         for number in 0..draw.int_in_range(0..=3)? {
             let length = if draw.ratio(1, 50)? {
@@ -151,7 +152,7 @@ fn requests(draw: &mut Unstructured<'_>, names: &[&[u8]]) -> Result<Requests> {
 #[test]
 fn valid_connection_is_unchanged() {
     for_all(|draw| {
-        let requests = requests(draw, HEALTHY)?;
+        let requests = requests(draw, VALID)?;
         let chunk = draw.int_in_range(1..=500)?;
         let read = draw.int_in_range(1..=500)?;
         assert!(overwritten(&requests.sent, chunk, read) == requests.sent);

@@ -90,7 +90,7 @@ impl RequestBudget {
     }
 
     /// Creates the budget of another connection, which shares the global limit.
-    pub fn next(&self) -> Self {
+    pub fn for_new_connection(&self) -> Self {
         Self {
             connection_bytes: Arc::default(),
             ..self.clone()

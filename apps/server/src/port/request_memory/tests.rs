@@ -22,7 +22,7 @@ fn header(length: usize) -> Bytes {
 
 /// Starts a request whose client sends `parts` and then stalls. Returns its message stream once all
 /// parts have been read.
-async fn call(
+async fn start_request(
     memory: &RequestBudget,
     auth_state: &Arc<AuthState>,
     framing: Framing,
@@ -45,7 +45,7 @@ async fn call(
 /// Starts a request with an incomplete message of almost 64 MiB.
 async fn unfinished(memory: &RequestBudget, auth_state: &Arc<AuthState>) -> BodyDataStream {
     let parts = vec![header(MESSAGE_BYTES_MAX), vec![0; 63 * MIB].into()];
-    call(memory, auth_state, Framing::Grpc, parts).await
+    start_request(memory, auth_state, Framing::Grpc, parts).await
 }
 
 /// Returns the status code if the request was rejected.
@@ -67,7 +67,7 @@ async fn messages_are_reassembled_from_any_split() {
         ] {
             let all = sent.concat();
             let parts = all.chunks(length).map(Bytes::copy_from_slice).collect();
-            let mut messages = call(&memory, &auth_state, framing, parts).await;
+            let mut messages = start_request(&memory, &auth_state, framing, parts).await;
             for message in sent {
                 assert_eq!(messages.next().await.unwrap().unwrap(), message);
             }
@@ -94,7 +94,7 @@ async fn global_limit_rejects_the_oldest_request() {
     let auth_state = user().await;
     let mut requests = Vec::new();
     for _ in 0..=TOTAL_BYTES_MAX / MESSAGE_BYTES_MAX {
-        requests.push(unfinished(&first.next(), &auth_state).await);
+        requests.push(unfinished(&first.for_new_connection(), &auth_state).await);
     }
     assert!(first.shared.lock().bytes <= TOTAL_BYTES_MAX);
     assert_eq!(rejection(&mut requests[0]), Some(Code::ResourceExhausted));
@@ -112,7 +112,7 @@ async fn unauthenticated_requests_have_tight_limits() {
     let large = vec![header(ANONYMOUS_MESSAGE_BYTES_MAX + 1)];
     let many = vec![header(0); ANONYMOUS_REQUEST_BYTES_MAX];
     for parts in [large, many] {
-        let mut messages = call(&memory, &auth_state, Framing::Grpc, parts).await;
+        let mut messages = start_request(&memory, &auth_state, Framing::Grpc, parts).await;
         assert_eq!(rejection(&mut messages), Some(Code::ResourceExhausted));
     }
 }
@@ -133,7 +133,7 @@ async fn compressed_messages_are_limited_by_their_real_size() {
     let memory = RequestBudget::new(1000);
     let auth_state = user().await;
     let parts = vec![header(0), compressed(1000), compressed(1001)];
-    let mut messages = call(&memory, &auth_state, Framing::GrpcGzip, parts).await;
+    let mut messages = start_request(&memory, &auth_state, Framing::GrpcGzip, parts).await;
     for length in [0, 1000] {
         let expected = [&header(length)[..], &vec![7; length]].concat();
         assert_eq!(messages.next().await.unwrap().unwrap(), expected);

@@ -139,7 +139,7 @@ impl Disk {
         cache_bytes: usize,
         open: impl FnOnce(&redb::Builder) -> Result<Database, DatabaseError>,
     ) -> Result<Self, StoreError> {
-        let health = Health::of(path);
+        let health = Health::new(path);
         let database = health.attempt("open", || {
             let mut builder = Database::builder();
             builder.set_cache_size(cache_bytes);
@@ -332,7 +332,8 @@ impl Disk {
     /// also marked as failed.
     pub fn replace(&self, by: &Self, from: &Path) -> Result<(), StoreError> {
         let path = &self.health.path;
-        let failed = |error: io::Error| StoreError::of(path, "replace", redb::Error::Io(error));
+        let failed =
+            |error: io::Error| StoreError::from_redb(path, "replace", redb::Error::Io(error));
         fs::rename(from, path).map_err(failed)?;
         data_dir::sync_parent_dir(path).map_err(|error| self.health.fail(failed(error)))?;
         let mut database = self.database.write();

@@ -129,10 +129,10 @@ impl DiskWrite {
     /// # Errors
     ///
     /// On an I/O error, returns the error and leaves the file unchanged.
-    pub fn finish_without_flush(mut self) -> Result<(), StoreError> {
+    pub fn finish_without_sync(mut self) -> Result<(), StoreError> {
         let transaction = &mut self.transaction;
-        let unflushed = || Ok(transaction.set_durability(Durability::None)?);
-        self.health.attempt("write", unflushed)?;
+        let disable_sync = || Ok(transaction.set_durability(Durability::None)?);
+        self.health.attempt("write", disable_sync)?;
         self.finish()
     }
 

@@ -82,7 +82,7 @@ fn snapshot_installed_during_flush_loses_no_events() {
     store.index = source.index;
     store.inner.restore(&mut &snapshot_of(&source)[..]).unwrap();
     store.commit();
-    store.inner.shared().write().flushed(written);
+    store.inner.shared().write().mark_flushed(written);
     let received = |store: &TestStore| events(&store.reader(), &EventFilter::all(), 15);
     assert_eq!(received(&store), received(&source));
 }

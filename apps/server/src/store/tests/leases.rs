@@ -31,7 +31,7 @@ fn expire(id: i64) -> Kind {
     Kind::ExpireLease(ExpireLease { id, granted: 0 })
 }
 
-fn bound(key: &str, lease: i64) -> Kind {
+fn leased_put(key: &str, lease: i64) -> Kind {
     Kind::Put(PutRequest {
         lease,
         ..put_request(key, "bound")
@@ -62,8 +62,8 @@ fn lease_expires_without_keep_alive() {
     let mut store = TestStore::in_memory();
     let reader = store.reader();
     store.apply(grant(7, 10)).unwrap();
-    store.apply(bound("a", 7)).unwrap();
-    assert_eq!(*reader.first_lease_end().borrow(), Some(10 * SECOND));
+    store.apply(leased_put("a", 7)).unwrap();
+    assert_eq!(*reader.first_lease_deadline().borrow(), Some(10 * SECOND));
 
     // The lease is renewed after nine seconds, and then a new leader resets its TTL.
     reader.lead_leases(1, 0);
@@ -71,18 +71,18 @@ fn lease_expires_without_keep_alive() {
     assert_eq!(send_request(&store.inner, (1, 15), 7, false).remaining, 4);
     assert_eq!(send_request(&store.inner, (2, 18), 7, false).remaining, 10);
     reader.lead_leases(2, 20 * SECOND);
-    assert_eq!(reader.next_lease_end(), Some(28 * SECOND));
-    assert!(reader.take_ended_leases(27 * SECOND, 9).is_empty());
+    assert_eq!(reader.next_lease_deadline(), Some(28 * SECOND));
+    assert!(reader.take_expired_leases(27 * SECOND, 9).is_empty());
 
     // The lease cannot be renewed while its expiry is pending, and becomes due again if the expiry
     // proposal is rejected.
     for _ in 0..2 {
-        let expired = reader.take_ended_leases(28 * SECOND, 9);
+        let expired = reader.take_expired_leases(28 * SECOND, 9);
         assert_eq!(
             expired.iter().map(|lease| lease.id).collect::<Vec<_>>(),
             [7]
         );
-        assert_eq!(reader.next_lease_end(), None);
+        assert_eq!(reader.next_lease_deadline(), None);
         assert!(send_request(&store.inner, (2, 28), 7, true).is_pending);
         reader.reschedule_lease(7);
     }
@@ -95,7 +95,10 @@ fn lease_expires_without_keep_alive() {
         send_request(&store.inner, (2, 29), 7, true),
         LeaseTime::default()
     );
-    assert_eq!(store.apply(bound("a", 7)), Err(Rejection::LeaseNotFound));
+    assert_eq!(
+        store.apply(leased_put("a", 7)),
+        Err(Rejection::LeaseNotFound)
+    );
     // Expiring a lease that no longer exists is a no-op.
     store.apply(expire(7)).unwrap();
 }
@@ -104,7 +107,7 @@ fn lease_expires_without_keep_alive() {
 fn rejected_transaction_leaves_lease_keys_unchanged() {
     let mut store = TestStore::in_memory();
     store.apply(grant(7, 10)).unwrap();
-    store.apply(bound("a", 7)).unwrap();
+    store.apply(leased_put("a", 7)).unwrap();
     let future = RangeRequest {
         revision: 99,
         ..all()
@@ -127,7 +130,7 @@ fn leased(store: Store) -> TestStore {
         store.apply(grant(id, 10)).unwrap();
     }
     for (key, lease) in [("a", 7), ("b", 7), ("c", 7), ("d", 7), ("b", 0), ("c", 8)] {
-        store.apply(bound(key, lease)).unwrap();
+        store.apply(leased_put(key, lease)).unwrap();
     }
     let revoke = LeaseRevokeRequest { id: 9 };
     store.apply(Kind::LeaseRevoke(revoke)).unwrap();

@@ -307,7 +307,7 @@ fn operations_see_earlier_writes_but_compares_do_not() {
         ..TxnRequest::default()
     };
     let Ok(CommandResponse::Txn(response)) = store.apply(Kind::Txn(txn)) else {
-        panic!("refused");
+        panic!("transaction should succeed");
     };
     let text = format!("{response:?}");
     assert!(
@@ -406,7 +406,7 @@ fn compaction_during_cleanup_is_also_cleaned_up() {
         store.apply(put(&key, "x")).unwrap();
     }
     store.apply(compact(3_000)).unwrap();
-    let is_more = maintenance::round(store.inner.shared()).unwrap();
+    let is_more = maintenance::run_round(store.inner.shared()).unwrap();
     assert!(is_more, "cleanup should take several steps");
     store.apply(compact(3_500)).unwrap();
     store.inner.flush().unwrap();

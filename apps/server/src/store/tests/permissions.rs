@@ -204,8 +204,8 @@ fn write_to_a_lease_with_many_keys_is_fast() {
     let [unchecked, checked] = [&root, &ann].map(|caller| {
         let started_at = thread_cpu_time();
         for number in 0..1000 {
-            let reopened = leased_put(format!("k/{number}"));
-            store.apply_for(caller, reopened).unwrap();
+            let command = leased_put(format!("k/{number}"));
+            store.apply_for(caller, command).unwrap();
         }
         thread_cpu_time() - started_at
     });

@@ -8,7 +8,7 @@ use super::*;
 const KEYS: usize = 100;
 const VALUE_BYTES: usize = 20_000;
 
-fn filled() -> TestStore {
+fn filled_store() -> TestStore {
     let mut store = TestStore::in_memory();
     for number in 0..KEYS {
         let value = "x".repeat(VALUE_BYTES);
@@ -41,7 +41,7 @@ fn merged(mut stream: RangeStream) -> (RangeResponse, usize) {
 
 #[test]
 fn merged_chunks_equal_the_whole_range() {
-    let store = filled();
+    let store = filled_store();
     let reader = store.reader();
     let cases = [
         (all(), 8),
@@ -101,7 +101,7 @@ fn merged_chunks_equal_the_whole_range() {
 
 #[test]
 fn stream_ignores_later_writes_and_fails_after_compaction() {
-    let mut store = filled();
+    let mut store = filled_store();
     let reader = store.reader();
     let [mut one, mut other] = [(); 2].map(|()| open_stream(&reader, all()));
     one.next().unwrap();

@@ -40,8 +40,8 @@ fn bytes(path: &Path) -> u64 {
 async fn defragmentation_does_not_block_views_or_writes() {
     let dir = TempDir::new().unwrap();
     // Simulate a partial copy left by a crash.
-    let remaining = store_file(&dir).with_extension("smaller");
-    std::fs::write(&remaining, "not a store").unwrap();
+    let partial_copy = store_file(&dir).with_extension("smaller");
+    std::fs::write(&partial_copy, "not a store").unwrap();
     let mut store = TestStore::new(Store::open(&store_file(&dir)).unwrap());
     fill_and_delete(&mut store, 30);
     let mut view = store.inner.snapshot().unwrap();
@@ -66,7 +66,7 @@ async fn defragmentation_does_not_block_views_or_writes() {
         .unwrap();
     let after = bytes(&store_file(&dir));
     assert!(after < 10 * MIB, "{after} of {before}");
-    assert!(!remaining.exists());
+    assert!(!partial_copy.exists());
     // The view still reads from the old file.
     view.write_to(&mut io::sink()).unwrap();
 

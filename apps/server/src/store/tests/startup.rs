@@ -13,10 +13,10 @@ fn startup_after_crash_reads_the_file_once() {
     }
     store.inner.flush().unwrap();
     let bytes = store.reader().bytes();
-    let remaining = file.copy();
-    let started = corruption::open(&remaining).unwrap();
+    let crashed = file.copy();
+    let started = corruption::open(&crashed).unwrap();
     assert_eq!(started.reader().bytes(), bytes);
-    let read = remaining.read_bytes() as u64;
+    let read = crashed.read_bytes() as u64;
     assert!(read < bytes * 5 / 4, "{read} of {bytes}");
 }
 
