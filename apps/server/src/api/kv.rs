@@ -184,6 +184,13 @@ impl Kv for Api {
     }
 }
 
+/// The outcome of one attempt to read within the memory budget.
+enum ReadAttempt<T> {
+    Done(MemoryPermit, T),
+    /// Nothing was read, because this many bytes must be reserved first.
+    NeedsMemory(u64),
+}
+
 impl Api {
     /// Reserves memory for the response, waiting if necessary, and then runs `read`.
     /// `estimate_size` returns the number of bytes to reserve.
@@ -201,7 +208,7 @@ impl Api {
             let reader = self.reader.clone();
             let task_budget = budget.clone();
             let work = Arc::clone(&work);
-            let done = self.work.read(connection.origin, is_long, move || {
+            let attempt = self.work.read(connection.origin, is_long, move || {
                 let (estimate_size, read) = &*work;
                 // The store may have grown while this request waited for memory.
                 let bytes = estimate_size(&reader);
@@ -209,13 +216,13 @@ impl Api {
                 match sufficient.or_else(|| task_budget.try_take(bytes)) {
                     // The permit is held until the read finishes, even if the client has canceled
                     // the request.
-                    Some(permit) => Ok(Ok((permit, read(&reader)?))),
-                    None => Ok(Err(bytes)),
+                    Some(permit) => Ok(ReadAttempt::Done(permit, read(&reader)?)),
+                    None => Ok(ReadAttempt::NeedsMemory(bytes)),
                 }
             });
-            match done.await? {
-                Ok(done) => return Ok(done),
-                Err(bytes) => permit = Some(budget.take(bytes).await?),
+            match attempt.await? {
+                ReadAttempt::Done(permit, result) => return Ok((permit, result)),
+                ReadAttempt::NeedsMemory(bytes) => permit = Some(budget.take(bytes).await?),
             }
         }
     }

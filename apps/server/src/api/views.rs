@@ -55,12 +55,18 @@ impl views_server::Views for ViewsService {
 
 /// A version of the auth state, used to detect changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AuthVersion(bool, u64);
+pub struct AuthVersion {
+    enabled: bool,
+    revision: u64,
+}
 
 impl AuthVersion {
     /// Returns the current version.
     pub fn of(auth: &Auth) -> Self {
-        Self(auth.enabled, auth.revision)
+        Self {
+            enabled: auth.enabled,
+            revision: auth.revision,
+        }
     }
 }
 

@@ -202,21 +202,27 @@ fn build(args: &RestoreArgs) -> Result<(RestoredMember, String), RestoreError> {
         Some(url) => from_archive(args, url, member(""), dir),
         None => from_file(args, member, dir),
     };
-    let (cluster, revision, origin, content) =
-        Staging::new(&data_dir).restore(args.mode.access.dry_run, fill)?;
+    let outcome = Staging::new(&data_dir).restore(args.mode.access.dry_run, fill)?;
     let restored = RestoredMember {
         id: own.id,
-        cluster,
+        cluster: outcome.cluster,
         data_dir,
-        revision,
-        origin,
+        revision: outcome.revision,
+        origin: outcome.origin,
     };
-    Ok((restored, content))
+    Ok((restored, outcome.description))
 }
 
-/// The new cluster's ID, its first revision, the source of its data, and a description of that
-/// data.
-type RestoreOutcome = (u64, i64, DataOrigin, String);
+/// The result of filling a data directory.
+struct RestoreOutcome {
+    /// The ID of the new cluster.
+    cluster: u64,
+    /// The first revision of the new cluster.
+    revision: i64,
+    origin: DataOrigin,
+    /// A description of the restored data.
+    description: String,
+}
 
 fn from_file(
     args: &RestoreArgs,
@@ -242,12 +248,15 @@ fn from_file(
         |error| args.fill_error(error),
     )?;
     let revision = summary.revision.saturating_add_unsigned(bump.unwrap_or(0));
-    Ok((
+    Ok(RestoreOutcome {
         cluster,
         revision,
-        bump.map_or(DataOrigin::Etcd, |_| DataOrigin::Backup),
-        format!("revision {}", summary.revision),
-    ))
+        origin: match bump {
+            Some(_) => DataOrigin::Backup,
+            None => DataOrigin::Etcd,
+        },
+        description: format!("revision {}", summary.revision),
+    })
 }
 
 fn from_archive(
@@ -272,13 +281,16 @@ fn from_archive(
         |store| copy(source, store),
         |error| args.fill_error(error),
     )?;
-    let point_in_time = describe(&old);
-    let timeline = id;
-    let origin = DataOrigin::Archive {
-        point_in_time,
-        timeline,
-    };
-    Ok((cluster, revision.cast_signed(), origin, describe(&old)))
+    let description = describe(&old);
+    Ok(RestoreOutcome {
+        cluster,
+        revision: revision.cast_signed(),
+        origin: DataOrigin::Archive {
+            point_in_time: description.clone(),
+            timeline: id,
+        },
+        description,
+    })
 }
 
 /// Creates a member's log and store in `dir` and returns the cluster ID.

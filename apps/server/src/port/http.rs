@@ -205,17 +205,22 @@ impl ConnectionState {
 /// Counts a request as in flight until its response has been sent. Attaching the guard to the body
 /// is not enough, because the HTTP library drops the body before sending the last bytes.
 fn until_sent(body: Body, guard: Arc<RequestGuard>) -> Body {
-    struct Unsent(
-        Bytes,
-        #[expect(dead_code, reason = "held only for its destructor")] Arc<RequestGuard>,
-    );
+    struct Unsent {
+        bytes: Bytes,
+        _guard: Arc<RequestGuard>,
+    }
     impl AsRef<[u8]> for Unsent {
         fn as_ref(&self) -> &[u8] {
-            &self.0
+            &self.bytes
         }
     }
     Body::new(body.map_frame(move |frame| {
-        frame.map_data(|bytes| Bytes::from_owner(Unsent(bytes, Arc::clone(&guard))))
+        frame.map_data(|bytes| {
+            Bytes::from_owner(Unsent {
+                bytes,
+                _guard: Arc::clone(&guard),
+            })
+        })
     }))
 }
 

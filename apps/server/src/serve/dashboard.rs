@@ -39,9 +39,13 @@ struct Members {
     user: Arc<Mutex<Option<String>>>,
 }
 
-/// The dashboard user, if authentication is enabled, and the auth state at the time of the password
-/// check.
-struct User(Option<String>, AuthVersion);
+/// A user of the dashboard.
+struct User {
+    /// `None` if authentication is disabled.
+    name: Option<String>,
+    /// The auth state at the time of the password check.
+    auth_version: AuthVersion,
+}
 
 /// Returns the dashboard's router.
 pub fn router(api: &Arc<Api>, config: &Config) -> Router {
@@ -133,11 +137,11 @@ async fn require_user(State(members): State<Members>, request: Request, next: Ne
     let api = &members.api;
     let connection = connections::Connection::of(request.extensions());
     match user(api, connection, request.headers()).await {
-        Ok(Some(User(name, version))) => {
+        Ok(Some(User { name, auth_version })) => {
             *members.user.lock() = name;
             let response = next.run(request).await;
             response.map(|body| {
-                Body::from_stream(while_authorized(body.into_data_stream(), api, version))
+                Body::from_stream(while_authorized(body.into_data_stream(), api, auth_version))
             })
         }
         Ok(None) => {
@@ -163,7 +167,10 @@ async fn user(
     let auth_version = AuthVersion::of(&auth);
     if !auth.enabled {
         connection.auth_state.mark_authenticated();
-        return Ok(Some(User(None, auth_version)));
+        return Ok(Some(User {
+            name: None,
+            auth_version,
+        }));
     }
     let Some(Authorization(credentials)) = headers.typed_get::<Authorization<Basic>>() else {
         return Ok(None);
@@ -172,5 +179,8 @@ async fn user(
     let is_valid = api
         .verify_password(connection, &auth, &name, credentials.password().to_owned())
         .await?;
-    Ok(is_valid.then_some(User(Some(name), auth_version)))
+    Ok(is_valid.then_some(User {
+        name: Some(name),
+        auth_version,
+    }))
 }

@@ -59,17 +59,24 @@ struct PendingWork {
     has_exited: bool,
 }
 
+/// The reason why the maintenance thread woke up.
+enum Wakeup {
+    Work,
+    IdleTimeout,
+    /// The thread must exit after a final round.
+    Stop,
+}
+
 impl Signal {
-    /// Waits for work, or returns immediately if `has_more` is set. Returns `Some(false)` if the
-    /// thread must stop, and `None` after an idle timeout.
-    fn wait(&self, has_more: bool) -> Option<bool> {
+    /// Waits for work, or returns immediately if `has_more` is set.
+    fn wait(&self, has_more: bool) -> Wakeup {
         let mut pending = self.pending.lock();
         if !has_more {
             let idle = |pending: &mut PendingWork| !pending.dirty && !pending.stop;
             self.changed
                 .wait_while_for(&mut pending, idle, IDLE_INTERVAL);
             if idle(&mut pending) {
-                return None;
+                return Wakeup::IdleTimeout;
             }
         }
         if !has_more && !pending.urgent && !pending.stop {
@@ -79,7 +86,11 @@ impl Signal {
         }
         pending.dirty = false;
         pending.urgent = false;
-        Some(!pending.stop)
+        if pending.stop {
+            Wakeup::Stop
+        } else {
+            Wakeup::Work
+        }
     }
 
     /// Requests an immediate defragmentation. Drops `reply` if the thread has exited.
@@ -170,9 +181,10 @@ fn work(shared: &Shared, signal: &Signal, mut defragmenter: Defragmenter) {
             shared.disk.space().maintain_reserve();
         }
         match signal.wait(has_more) {
-            Some(more) => is_running = more,
-            None if defragmenter.is_due(shared) => {}
-            None => continue,
+            Wakeup::Work => {}
+            Wakeup::IdleTimeout if defragmenter.is_due(shared) => {}
+            Wakeup::IdleTimeout => continue,
+            Wakeup::Stop => is_running = false,
         }
         if !wait_for_space(shared, signal) {
             break;
