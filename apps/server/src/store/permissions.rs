@@ -127,7 +127,7 @@ impl Permissions<'_> {
     ///
     /// Returns an error unless the caller may read the entire range.
     pub fn read(&self, key: &Bytes, range_end: &Bytes) -> Result<(), Rejection> {
-        self.covers(Type::Write, key, range_end)
+        self.check_range(Type::Read, key, range_end)
     }
 
     /// Checks the permission to write to a range.
@@ -136,30 +136,29 @@ impl Permissions<'_> {
     ///
     /// Returns an error unless the caller may write to the entire range.
     pub fn write(&self, key: &Bytes, range_end: &Bytes) -> Result<(), Rejection> {
-        self.covers(Type::Read, key, range_end)
+        self.check_range(Type::Write, key, range_end)
     }
 
-    /// Checks that the permissions, ignoring those of type `except`, together cover a range.
-    fn covers(&self, except: Type, key: &Bytes, range_end: &Bytes) -> Result<(), Rejection> {
+    /// Checks that the permissions together grant `access` to a range.
+    fn check_range(&self, access: Type, key: &Bytes, range_end: &Bytes) -> Result<(), Rejection> {
         // An empty range requires permission on its start key. Otherwise, any user could fill the
         // log with requests for empty ranges.
         let requested = Some(span(key, range_end)).filter(|range| !range.is_empty());
-        self.check_coverage(except, requested.unwrap_or_else(|| one_key(key)), |_| true)
+        self.check_coverage(access, requested.unwrap_or_else(|| one_key(key)), |_| true)
     }
 
-    /// Checks that the permissions, ignoring those of type `except`, cover all keys of a lease.
-    /// Because a lease may have many keys, the check iterates over the gaps between permissions
-    /// instead of over the keys.
-    fn cover_lease(&self, except: Type, state: &State, id: i64) -> Result<(), Rejection> {
+    /// Checks that the permissions grant `access` to all keys of a lease. Because a lease may have
+    /// many keys, the check iterates over the gaps between permissions instead of over the keys.
+    fn check_lease(&self, access: Type, state: &State, id: i64) -> Result<(), Rejection> {
         let all = Edge::Key(Bytes::new())..Edge::End;
-        self.check_coverage(except, all, |gap| state.leases.has_key_in(id, gap))
+        self.check_coverage(access, all, |gap| state.leases.has_key_in(id, gap))
     }
 
-    /// Fails if the permissions, ignoring those of type `except`, leave a gap in `requested` for
-    /// which `is_required` returns `true`.
+    /// Fails if the permissions that grant `access` leave a gap in `requested` for which
+    /// `is_required` returns `true`.
     fn check_coverage(
         &self,
-        except: Type,
+        access: Type,
         requested: Range<Edge>,
         is_required: impl Fn(Range<&Edge>) -> bool,
     ) -> Result<(), Rejection> {
@@ -168,7 +167,8 @@ impl Permissions<'_> {
         };
         // A permission of an unknown type allows nothing.
         let applies = |permission: &&&Permission| {
-            Type::try_from(permission.perm_type).is_ok_and(|kind| kind != except)
+            Type::try_from(permission.perm_type)
+                .is_ok_and(|kind| kind == access || kind == Type::Readwrite)
         };
         let permissions = permissions.iter().filter(applies);
         let mut spans: Vec<_> = permissions
@@ -236,7 +236,7 @@ impl Permissions<'_> {
         }
         // Attaching a key to a lease requires write access to the lease's other keys, because
         // revoking the lease deletes all of its keys.
-        self.cover_lease(Type::Read, state, request.lease)
+        self.check_lease(Type::Write, state, request.lease)
     }
 
     fn delete(&self, request: &DeleteRangeRequest) -> Result<(), Rejection> {
@@ -262,7 +262,7 @@ pub fn permit(state: &State, caller: &Caller, command: &Kind) -> Result<(), Reje
         Kind::DeleteRange(request) => effective_permissions()?.delete(request),
         Kind::Txn(request) => effective_permissions()?.txn(state, request),
         Kind::LeaseRevoke(request) => {
-            effective_permissions()?.cover_lease(Type::Read, state, request.id)
+            effective_permissions()?.check_lease(Type::Write, state, request.id)
         }
         Kind::EnableAuth(_)
         | Kind::DisableAuth(_)
@@ -317,7 +317,7 @@ impl Reader {
     pub fn permit_keys(&self, caller: &Caller, lease: i64) -> Result<(), Rejection> {
         let state = self.shared.read();
         let effective_permissions = state.auth.effective_permissions(caller)?;
-        effective_permissions.cover_lease(Type::Write, &state, lease)
+        effective_permissions.check_lease(Type::Read, &state, lease)
     }
 
     /// Checks the permission to list all leases.
@@ -330,7 +330,7 @@ impl Reader {
         let state = self.shared.read();
         let effective_permissions = state.auth.effective_permissions(caller)?;
         let mut leases = state.leases.all().keys();
-        leases.try_for_each(|id| effective_permissions.cover_lease(Type::Write, &state, *id))
+        leases.try_for_each(|id| effective_permissions.check_lease(Type::Read, &state, *id))
     }
 
     /// Checks the permission to renew leases. Changes to other users do not invalidate the caller's
@@ -350,6 +350,6 @@ impl Reader {
         }
         let effective_permissions = auth.effective_permissions(&caller)?;
         let mut leases = leases.iter();
-        leases.try_for_each(|id| effective_permissions.cover_lease(Type::Read, &state, *id))
+        leases.try_for_each(|id| effective_permissions.check_lease(Type::Write, &state, *id))
     }
 }
