@@ -130,11 +130,10 @@ impl Metrics {
         Arc::new(Self {
             requests: RequestMetrics::new(&registrar, is_extensive),
             peers: PeerMetrics::new(&registrar),
-            archive: Vec::from_iter(
-                ARCHIVE_GAUGES
-                    .iter()
-                    .map(|gauge| registrar.gauge(gauge.name, gauge.help)),
-            ),
+            archive: ARCHIVE_GAUGES
+                .iter()
+                .map(|gauge| registrar.gauge(gauge.name, gauge.help))
+                .collect(),
             has_leader: registrar.gauge(
                 "etcd_server_has_leader",
                 "1 if this member has a leader, otherwise 0.",

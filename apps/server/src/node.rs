@@ -169,11 +169,14 @@ impl Node {
             let times = LeaseQueryResponse::decode(response.map_err(read_error_status)?)
                 .unwrap_or_default()
                 .times;
-            let checkpointed = times.iter().filter_map(|time| time.checkpointed);
-            let leases = Vec::from_iter(checkpointed.map(|lease| Lease {
-                remaining: 0,
-                ..lease
-            }));
+            let leases: Vec<_> = times
+                .iter()
+                .filter_map(|time| time.checkpointed)
+                .map(|lease| Lease {
+                    remaining: 0,
+                    ..lease
+                })
+                .collect();
             if renew && !leases.is_empty() {
                 self.propose(Kind::CheckpointLeases(CheckpointLeases { leases }))
                     .await?;
@@ -416,8 +419,7 @@ fn has_applied_promotion(status: &ReplicaStatus) -> bool {
 /// Returns whether a command stores no values and may free space.
 fn frees_space(command: &Kind) -> bool {
     match command {
-        Kind::DeleteRange(_) | Kind::Compact(_) => true,
-        Kind::LeaseRevoke(_) => true,
+        Kind::DeleteRange(_) | Kind::Compact(_) | Kind::LeaseRevoke(_) => true,
         Kind::Txn(request) => txn_cost(request) == 0,
         _ => false,
     }

@@ -137,7 +137,8 @@ fn recover(
     let mut recovery = Recovery::accept_data_loss().machine(store);
     if let Some(archive) = archive {
         let Branch { id, revision } = archive.create_timeline(store_revision, bump)?;
-        (recovery, bump) = (recovery.cluster_id(id.0), revision - store_revision);
+        recovery = recovery.cluster_id(id.0);
+        bump = revision - store_revision;
     }
     let recovery = recovery.first_command(bump::raise(bump));
     Ok(recover_cluster(dir, &recovery)?)
@@ -145,11 +146,13 @@ fn recover(
 
 fn print_consequences(survivor: &Survivor, args: &RecoverArgs) -> io::Result<()> {
     let amount = args.bump.bump_revision;
-    let flags = [
-        args.salvage.then(|| " --salvage".to_owned()),
-        (amount != bump::BUMP).then(|| format!(" --bump-revision {amount}")),
-    ];
-    let flags: String = flags.into_iter().flatten().collect();
+    let mut flags = String::new();
+    if args.salvage {
+        flags += " --salvage";
+    }
+    if amount != bump::BUMP {
+        flags += &format!(" --bump-revision {amount}");
+    }
     let extra = format!(
         "- revisions are bumped by {amount}, above any that other members may have served; earlier \
          revisions are marked compacted\n"

@@ -119,11 +119,10 @@ impl Auth for Api {
         if caller.user != name {
             self.check_root(&caller)?;
         }
-        let user = auth.user(&name).ok_or(AuthRejection::UserNotFound);
-        let roles = user
-            .map_err(|rejection| rejected(rejection.into()))?
-            .roles
-            .clone();
+        let Some(user) = auth.user(&name) else {
+            return Err(rejected(AuthRejection::UserNotFound.into()));
+        };
+        let roles = user.roles.clone();
         Ok(Response::new(AuthUserGetResponse { header, roles }))
     }
 
@@ -149,14 +148,14 @@ impl Auth for Api {
         if !own_roles.unwrap_or_default().contains(&role) {
             self.check_root(&caller)?;
         }
-        let found = auth.role(&role).ok_or(AuthRejection::RoleNotFound);
-        let mut perm = found
-            .map_err(|rejection| rejected(rejection.into()))?
-            .permissions
-            .clone();
-        if role == ROOT {
-            perm = vec![full_access()];
-        }
+        let Some(found) = auth.role(&role) else {
+            return Err(rejected(AuthRejection::RoleNotFound.into()));
+        };
+        let perm = if role == ROOT {
+            vec![full_access()]
+        } else {
+            found.permissions.clone()
+        };
         Ok(Response::new(AuthRoleGetResponse { header, perm }))
     }
 

@@ -117,7 +117,9 @@ impl Election for Elections {
             tokio::select! {
                 () = responses.closed() => {}
                 status = termination => drop(responses.send(Err(status)).await),
-                Err(status) = api.observe(&name, &responses) => drop(responses.send(Err(status)).await),
+                Err(status) = api.observe(&name, &responses) => {
+                    drop(responses.send(Err(status)).await);
+                }
             }
         });
         Ok(Response::new(ReceiverStream::new(receiver)))

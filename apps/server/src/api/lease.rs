@@ -129,10 +129,9 @@ impl Lease for Leases {
             list,
         );
         let (permit, ids) = listed.await?;
-        let ids = ids.into_iter();
         Ok(permit.attach_to(LeaseLeasesResponse {
             header: Some(self.0.header(self.0.reader.revision())),
-            leases: ids.map(|id| LeaseStatus { id }).collect(),
+            leases: ids.into_iter().map(|id| LeaseStatus { id }).collect(),
         }))
     }
 }

@@ -34,7 +34,11 @@ impl Timing for Api {
         };
         check_cluster_timing(timing).map_err(Status::invalid_argument)?;
         self.node.set_timing(timing).await?;
-        tracing::info!(heartbeat = ?timing.heartbeat, election = ?timing.election, "changed the cluster's timing");
+        tracing::info!(
+            heartbeat = ?timing.heartbeat,
+            election = ?timing.election,
+            "changed the cluster's timing"
+        );
         Ok(Response::new(self.current_timing()))
     }
 }

@@ -126,8 +126,8 @@ impl Witness {
                 let id = leader.id;
                 let peer_address = &leader.address;
                 format!(
-                    "{NO_DATA}: try another member, such as the leader, {name_prefix}{id:x}, with peer \
-                     address {peer_address}"
+                    "{NO_DATA}: try another member, such as the leader, {name_prefix}{id:x}, \
+                     with peer address {peer_address}"
                 )
             }
         };

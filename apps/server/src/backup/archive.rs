@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use apps_common::ReplayError;
 use clap::{Args, Subcommand};
 use littleraft_archive::args::KeyArgs;
-use littleraft_archive::{Archive, TimelineId, time};
+use littleraft_archive::{TimelineId, time};
 use littleraft_cli::client::{ClientError, Connection, GetArgs, print_range};
 
 use super::command::print;
@@ -72,13 +72,11 @@ pub fn inspect(connection: &Connection, command: ArchiveCommand) -> Result<(), S
             archive,
             key,
         } => {
-            let archive = key.open(&archive.archive_url).map_err(ReplayError::from)?;
-            print(&deletions::list(
-                from_timeline
-                    .into_iter()
-                    .fold(archive, Archive::in_timeline),
-                since,
-            )?)
+            let mut archive = key.open(&archive.archive_url).map_err(ReplayError::from)?;
+            if let Some(timeline) = from_timeline {
+                archive = archive.in_timeline(timeline);
+            }
+            print(&deletions::list(archive, since)?)
         }
         ArchiveCommand::Get {
             keys,

@@ -177,9 +177,9 @@ fn print_content(connection: &Connection, content: &BackupSummary) -> Result<(),
 }
 
 /// The note printed after restoring an etcd snapshot.
-const REVISIONS_CONTINUE: &str = "Revisions and watches continue from the snapshot. This is safe only if etcd has accepted \
-     no writes since the snapshot. Otherwise, remove the restored data directory and restore \
-     again with --bump-revision 1000000000.\n";
+const REVISIONS_CONTINUE: &str = "Revisions and watches continue from the snapshot. This is safe \
+     only if etcd has accepted no writes since the snapshot. Otherwise, remove the restored data \
+     directory and restore again with --bump-revision 1000000000.\n";
 
 fn success_message(restored: &RestoredMember, mode: &RestoreMode) -> String {
     let RestoredMember {

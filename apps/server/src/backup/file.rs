@@ -20,8 +20,8 @@ use crate::store::{Store, StoreView, Summary, summary};
 const BLOCK_BYTES: u64 = 512;
 const HASH_BYTES: u64 = 32;
 const BUFFER_BYTES: usize = 256 << 10;
-const NO_HASH: &str = "this etcd database has no SHA-256 checksum; if it was copied from the data directory of \
-     a stopped etcd, add --skip-hash-check";
+const NO_HASH: &str = "this etcd database has no SHA-256 checksum; if it was copied from the \
+     data directory of a stopped etcd, add --skip-hash-check";
 const STORE_HAS_NO_HASH: &str = "this store file has no SHA-256 checksum; if it is from the data \
      directory of a stopped member, add --skip-hash-check";
 /// The first bytes of a store file.

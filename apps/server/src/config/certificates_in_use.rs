@@ -23,7 +23,9 @@ impl CertificateSource {
     pub(crate) fn read(&self) -> Vec<CertificateDer<'static>> {
         match &self.file {
             Some(file) => pem::certificates(file).unwrap_or_default(),
-            None => Vec::from_iter(auto_tls::generate().map(|generated| generated.certificate)),
+            None => auto_tls::generate()
+                .map(|generated| vec![generated.certificate])
+                .unwrap_or_default(),
         }
     }
 }

@@ -163,7 +163,8 @@ pub enum ConfigError {
     },
     /// A witness cannot serve the dashboard, because it stores neither users nor member names.
     #[error(
-        "--listen-dashboard-urls: a witness cannot serve the dashboard; set this flag on another member"
+        "--listen-dashboard-urls: a witness cannot serve the dashboard; set this flag on \
+         another member"
     )]
     WitnessDashboard,
     /// None of the listed cipher suites is supported.

@@ -189,7 +189,10 @@ impl FromArgMatches for EtcdFlags {
             let value = matches.get_one::<String>(flag);
             value.is_some_and(|value| value != default)
         };
-        let mut given = Vec::from_iter(all().filter(differs_from_default).map(|(flag, _)| flag));
+        let mut given: Vec<_> = all()
+            .filter(differs_from_default)
+            .map(|(flag, _)| flag)
+            .collect();
         let gates = matches.get_one::<String>("feature-gates");
         let mut checkpoints_leases = false;
         let mut has_other_gates = false;

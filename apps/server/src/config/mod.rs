@@ -178,7 +178,12 @@ pub struct ServeArgs {
     #[arg(require_equals = true, action = clap::ArgAction::Set, help_heading = "Storage")]
     pub experimental_enable_lease_checkpoint: bool,
     /// Seconds between the checkpoints of a lease, if they are enabled.
-    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..), hide = true)]
+    #[arg(
+        long,
+        default_value_t = 300,
+        value_parser = clap::value_parser!(u32).range(1..),
+        hide = true
+    )]
     pub lease_checkpoint_interval: u32,
     /// Maximum request size in bytes, up to 16 MiB.
     #[arg(long, default_value_t = limits::REQUEST_BYTES, help_heading = "Client API")]
@@ -367,14 +372,12 @@ impl Config {
         let listen_urls = url_list("--listen-peer-urls", &args.listen_peer_urls)?;
         let cipher_suites = args.ciphers.suites()?;
         let peer_tls = peer_tls(listen_urls[0], args, &cipher_suites)?;
-        check_schemes(
-            &listen_urls,
-            if is_initialized {
-                &[]
-            } else {
-                &initial_members
-            },
-        )?;
+        let new_members: &[InitialMember] = if is_initialized {
+            &[]
+        } else {
+            &initial_members
+        };
+        check_schemes(&listen_urls, new_members)?;
         let client_ports = client_ports::from_args(args, &data_dir, &cipher_suites)?;
         let peer_certificates = peer_tls.as_ref().map(|_| &args.peer_certificates);
         let advertised = args
@@ -415,7 +418,9 @@ impl Config {
             archive: if args.witness {
                 None
             } else {
-                (args.archive.open()).map_err(|error| ConfigError::Archive(error.to_string()))?
+                args.archive
+                    .open()
+                    .map_err(|error| ConfigError::Archive(error.to_string()))?
             },
             token: args.member.initial_cluster_token.clone(),
             certificates_in_use: certificates_in_use::sources(&client_ports, peer_certificates),
@@ -468,7 +473,8 @@ fn peer_tls(
         (true, None) => Err(ConfigError::NoCertificate {
             flag,
             url: listen_url.into(),
-            wanted: "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or --peer-auto-tls",
+            wanted: "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file, or \
+                     --peer-auto-tls",
         }),
         (false, Some(_)) => {
             tracing::warn!("{flag}: {listen_url} does not use TLS; use https:// to enable it");

@@ -28,7 +28,13 @@ pub(super) fn find(args: &ServeArgs, data_dir: &Path) -> Result<Option<Recorded>
         Some(identity) if identity.cluster != 0 => {
             let id = identity.replica;
             // Reading the log takes time, so avoid it if the flag has the original address.
-            let from_log = || (replica_id(flag) != id).then(|| in_log(data_dir, id))?;
+            let from_log = || {
+                if replica_id(flag) == id {
+                    None
+                } else {
+                    in_log(data_dir, id)
+                }
+            };
             (id, former.filter(|own| own.id == id).or_else(from_log))
         }
         _ => match restored(data_dir).or(former.filter(|own| !is_described(args, own))) {

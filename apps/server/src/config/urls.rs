@@ -8,8 +8,9 @@ use super::ConfigError;
 
 /// Splits a comma-separated flag value, ignoring empty items.
 pub(crate) fn split_list(flag: &str) -> impl Iterator<Item = &str> {
-    let all = flag.split(',').map(str::trim);
-    all.filter(|part| !part.is_empty())
+    flag.split(',')
+        .map(str::trim)
+        .filter(|part| !part.is_empty())
 }
 
 /// Returns the only URL in a flag.

@@ -266,7 +266,8 @@ impl AsyncRead for Client {
         if self.connection.auth_state.is_anonymous() {
             self.bytes_since_pause += buffer.filled().len() - before;
             if self.bytes_since_pause >= THROTTLE_BYTES {
-                (self.bytes_since_pause, self.pause) = (0, Some(Box::pin(sleep(THROTTLE_DELAY))));
+                self.bytes_since_pause = 0;
+                self.pause = Some(Box::pin(sleep(THROTTLE_DELAY)));
             }
         }
         Poll::Ready(Ok(()))

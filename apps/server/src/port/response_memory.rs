@@ -389,11 +389,11 @@ mod tests {
         let first = MemoryBudget::new();
         let connections: Vec<MemoryBudget> =
             (0..2000).map(|_| first.for_new_connection()).collect();
-        let permit = connections
+        let permits: Vec<MemoryPermit> = connections
             .iter()
-            .map_while(|budget| budget.try_take(MIB - 1));
-        let permit: Vec<MemoryPermit> = permit.collect();
-        assert_eq!(permit.len(), TOTAL_KIB / 1024);
+            .map_while(|budget| budget.try_take(MIB - 1))
+            .collect();
+        assert_eq!(permits.len(), TOTAL_KIB / 1024);
         assert!(first.try_take(0).is_none());
         first.take_for_keys(ONE_KEY_KIB).await;
     }
@@ -435,7 +435,9 @@ mod tests {
         };
         let waiter = first.for_new_connection();
         tokio::select! {
-            permit = waiter.take(64 * MIB - 1) => drop(permit.expect("eviction should free memory")),
+            permit = waiter.take(64 * MIB - 1) => {
+                drop(permit.expect("eviction should free memory"));
+            }
             () = reading => unreachable!("the read loop never ends"),
         }
         assert!(

@@ -232,7 +232,9 @@ async fn failed(replica: &Replica<Store>, reader: &Reader) -> Option<StopReason>
 /// Waits for a repair to finish. Returns `false` if it failed or a shutdown signal arrived.
 async fn wait_for_repair(replica: &Replica<Store>, mut stopping: watch::Receiver<bool>) -> bool {
     tokio::select! {
-        _ = wait_for_status(replica, |_| !replica.is_repairing()) => replica.status().stopped.is_none(),
+        _ = wait_for_status(replica, |_| !replica.is_repairing()) => {
+            replica.status().stopped.is_none()
+        }
         _ = stopping.wait_for(|stop| *stop) => false,
     }
 }

@@ -20,9 +20,7 @@ use tokio::sync::watch;
 
 use super::request_timeout;
 use super::startup::StartupGuard;
-use crate::config::{
-    Config, DEFAULT_TOKEN, InitialMember, is_same_endpoint, next_replica_id, replica_id,
-};
+use crate::config::{Config, DEFAULT_TOKEN, is_same_endpoint, next_replica_id, replica_id};
 use crate::node::wait_for_status;
 
 /// Sets the addresses and the way in which the replica finds its cluster, and passes `settings` to
@@ -152,10 +150,12 @@ fn hint(config: &Config, error: &JoinError) -> Option<String> {
 /// Returns the entries of `--initial-cluster` for `ids`, or `None` if one is not listed, because a
 /// restored member may be started without that flag.
 fn entries(config: &Config, ids: &[ReplicaId]) -> Option<String> {
-    let members = config.initial_members.iter();
-    let members = members.filter(|member| ids.contains(&member.id));
-    let entry = |member: &InitialMember| format!("{}={}", member.name, member.peer_url);
-    let entries = Vec::from_iter(members.map(entry));
+    let entries: Vec<_> = config
+        .initial_members
+        .iter()
+        .filter(|member| ids.contains(&member.id))
+        .map(|member| format!("{}={}", member.name, member.peer_url))
+        .collect();
     (entries.len() == ids.len()).then(|| entries.join(","))
 }
 

@@ -115,9 +115,10 @@ async fn lead(
 
 /// Checkpoints each lease that has not been renewed or checkpointed for `interval`.
 async fn checkpoint_leases(node: &Node, lessor: &Lessor, interval: Option<Duration>) {
-    let (Some(interval), Lessor { reader, term }) = (interval, lessor) else {
+    let Some(interval) = interval else {
         return;
     };
+    let Lessor { reader, term } = lessor;
     loop {
         let seconds = interval.as_secs().cast_signed();
         let due = reader.take_checkpoints(node.time(), seconds, CHECKPOINTED_MAX);
@@ -188,7 +189,9 @@ async fn expire(node: &Node, lessor: &Lessor, time: u64) -> Result<(), Status> {
             .collect();
         let mut rejected = None;
         for (id, proposed) in proposed {
-            rejected = lessor.handle_outcome(id, proposed.await).err().or(rejected);
+            if let Err(error) = lessor.handle_outcome(id, proposed.await) {
+                rejected = Some(error);
+            }
         }
         if let Some(error) = rejected {
             return Err(propose_error_status(error));

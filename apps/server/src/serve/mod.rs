@@ -137,11 +137,13 @@ fn log_settings(config: &Config) {
              ignored; use `little-raft member` to change the membership or peer URLs"
         );
     }
-    let mut exposed = config
+    let exposed = config
         .peer_addresses
         .iter()
-        .filter(|address| !address.ip().is_loopback());
-    if let (true, Some(exposed)) = (config.is_peer_port_unauthenticated, exposed.next()) {
+        .find(|address| !address.ip().is_loopback());
+    if config.is_peer_port_unauthenticated
+        && let Some(exposed) = exposed
+    {
         tracing::warn!(
             "peer port {exposed} is unauthenticated, so anyone who can reach it can impersonate a \
              member and destroy data; restrict access to it, or configure certificates \
@@ -173,10 +175,12 @@ async fn open_ports(config: &Config) -> Result<Vec<Port>, ServeError> {
 
 /// Binds the client ports, and begins the startup phase on them.
 async fn open_ports_early(config: &Config) -> Result<(StartupGuard, Vec<Port>), ServeError> {
-    let ports = open_ports(config).await?.into_iter();
+    let ports = open_ports(config).await?;
     let startup = StartupGuard::begin();
-    let ports = ports.map(|(clients, services)| (startup.intercept(clients), services));
-    let ports = ports.collect();
+    let ports = ports
+        .into_iter()
+        .map(|(clients, services)| (startup.intercept(clients), services))
+        .collect();
     Ok((startup, ports))
 }
 
@@ -223,13 +227,19 @@ async fn serve_api(
 ) -> Option<StopReason> {
     let closing = api.node.closing(stopping.clone());
     let data_dir = config.data_dir.display();
-    tracing::info!(member = %format_args!("{:x}", api.id), replica = %api.id, %data_dir, peers = ?config.peer_addresses, urls = ?config.client_urls, "serving clients");
+    tracing::info!(
+        member = %format_args!("{:x}", api.id),
+        replica = %api.id,
+        %data_dir,
+        peers = ?config.peer_addresses,
+        urls = ?config.client_urls,
+        "serving clients"
+    );
     let announcing = tokio::spawn(announce(Arc::clone(&api)));
     tokio::spawn(dashboard::show_archive_lag(Arc::clone(&api)));
     tokio::spawn({
         let api = Arc::clone(&api);
-        let stopping = closing;
-        async move { api.terminator.follow(&api.node, stopping).await }
+        async move { api.terminator.follow(&api.node, closing).await }
     });
     let lease_expiry = tokio::spawn({
         let api = Arc::clone(&api);
@@ -292,7 +302,11 @@ async fn witness(
         names: names.collect(),
         metrics,
     });
-    tracing::info!(member = %format_args!("{:x}", config.id), replica = %config.id, "running as a witness, which votes but stores no data");
+    tracing::info!(
+        member = %format_args!("{:x}", config.id),
+        replica = %config.id,
+        "running as a witness, which votes but stores no data"
+    );
     let stop_reason = witness_stopped(config, &witness.replica);
     let routers = Arc::clone(&witness).routers();
     let stop_reason = serve_all(config, routers, stop_reason, ports, stopping).await;

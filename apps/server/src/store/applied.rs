@@ -88,8 +88,10 @@ fn fill(txn: &mut TxnResponse, results: RangeResults<'_>) -> Result<(), StoreErr
     for response in responses.filter_map(|op| op.response.as_mut()) {
         match response {
             Response::ResponseRange(range) => {
-                let RangeResult { kvs, more, count } = next(results)?;
-                (range.kvs, range.more, range.count) = (kvs, more, count);
+                let result = next(results)?;
+                range.kvs = result.kvs;
+                range.more = result.more;
+                range.count = result.count;
             }
             Response::ResponseDeleteRange(deletion) => deletion.prev_kvs = next(results)?.kvs,
             Response::ResponseTxn(nested) => fill(nested, results)?,

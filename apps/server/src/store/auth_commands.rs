@@ -80,9 +80,10 @@ impl Auth {
             Kind::RevokeRole(request) => {
                 self.guard_root(&request.name, &request.role)?;
                 let user = self.find_user(&request.name)?;
-                let at = user.roles.binary_search(&request.role);
-                user.roles
-                    .remove(at.map_err(|_| AuthRejection::RoleNotGranted)?);
+                let Ok(at) = user.roles.binary_search(&request.role) else {
+                    return Err(AuthRejection::RoleNotGranted);
+                };
+                user.roles.remove(at);
             }
             Kind::AddRole(request) => self.add_role(request.name)?,
             Kind::DeleteRole(request) => {
@@ -109,7 +110,8 @@ impl Auth {
         if !root.roles.iter().any(|role| role == ROOT) {
             return Err(AuthRejection::RootLacksRootRole);
         }
-        (self.enabled, self.since) = (true, self.revision);
+        self.enabled = true;
+        self.since = self.revision;
         Ok(true)
     }
 
@@ -191,9 +193,11 @@ impl Auth {
     ) -> Result<(), AuthRejection> {
         let permissions = &mut self.find_role(&request.role)?.permissions;
         let revoked = (&request.key, &request.range_end);
-        let mut all = permissions.iter();
-        let at = all.position(|permission| (&permission.key, &permission.range_end) == revoked);
-        permissions.remove(at.ok_or(AuthRejection::PermissionNotGranted)?);
+        let at = permissions
+            .iter()
+            .position(|permission| (&permission.key, &permission.range_end) == revoked)
+            .ok_or(AuthRejection::PermissionNotGranted)?;
+        permissions.remove(at);
         Ok(())
     }
 }

@@ -193,7 +193,9 @@ struct Deletes<'a> {
 impl<'a> Deletes<'a> {
     fn add(&mut self, key: &'a [u8], end: &'a [u8]) {
         match end {
-            [] => drop(self.keys.insert(key)),
+            [] => {
+                self.keys.insert(key);
+            }
             // This range has no upper bound. etcd's duplicate key check ignores puts within such a
             // range.
             [0] => {}
@@ -208,15 +210,17 @@ impl<'a> Deletes<'a> {
                 break;
             }
             self.ranges.remove(from);
-            (key, end) = (key.min(from), end.max(up_to));
+            key = key.min(from);
+            end = end.max(up_to);
         }
         self.ranges.insert(key, end);
     }
 
     fn extend(&mut self, others: Self) {
         self.keys.extend(others.keys);
-        let ranges = others.ranges.into_iter();
-        ranges.for_each(|(key, end)| self.add_range(key, end));
+        for (key, end) in others.ranges {
+            self.add_range(key, end);
+        }
     }
 
     fn contains(&self, key: &[u8]) -> bool {

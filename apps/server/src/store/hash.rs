@@ -35,9 +35,12 @@ impl Reader {
         let (hash, (revision, compacted)) = self.checksum(|state| {
             let revision = Horizon::at(&state.committed).resolve(revision)?;
             // Older versions are excluded, because compaction removes them.
-            let version_at = state.index.range(ALL, revision);
-            let version_at = version_at.map(|(_, version)| version.revision()).collect();
-            Ok((version_at, (revision, state.committed.compacted)))
+            let revisions = state
+                .index
+                .range(ALL, revision)
+                .map(|(_, version)| version.revision())
+                .collect();
+            Ok((revisions, (revision, state.committed.compacted)))
         })?;
         Ok(Hash {
             hash,

@@ -264,9 +264,9 @@ impl Index {
             };
             let obsolete = obsolete(versions, revision);
             count += obsolete;
-            versions
-                .drain(..obsolete)
-                .for_each(|version| dropped(&version));
+            for version in versions.drain(..obsolete) {
+                dropped(&version);
+            }
             if versions.capacity() > 4 * versions.len() {
                 versions.shrink_to(2 * versions.len());
             }

@@ -29,11 +29,10 @@ impl Execution<'_> {
         }
         let ttl = request.ttl.max(TTL_MIN);
         let id = request.id;
-        let granted = self.time;
         let lease = Lease {
             id,
             ttl,
-            granted,
+            granted: self.time,
             remaining: 0,
         };
         self.state.leases.add(lease, self.time);

@@ -116,7 +116,9 @@ impl Deadlines {
                 term,
                 ..Self::default()
             };
-            leases.for_each(|lease| self.set(lease.id, replicated_ttl(lease), now));
+            for lease in leases {
+                self.set(lease.id, replicated_ttl(lease), now);
+            }
         }
     }
 
@@ -213,7 +215,10 @@ impl Reader {
     pub fn take_checkpoints(&self, time: u64, seconds: i64, max_count: usize) -> Vec<Lease> {
         let leases = &mut self.shared.write().leases;
         let due = leases.all().values().filter_map(|lease| {
-            let time = (lease.ttl > seconds).then(|| leases.deadlines.time(lease, time))?;
+            if lease.ttl <= seconds {
+                return None;
+            }
+            let time = leases.deadlines.time(lease, time);
             let remaining = time.remaining + 1;
             let is_due = !time.is_pending && replicated_ttl(lease) - remaining >= seconds;
             is_due.then_some(Lease {
@@ -221,8 +226,10 @@ impl Reader {
                 ..*lease
             })
         });
-        let due = Vec::from_iter(due.take(max_count));
-        (leases.deadlines.checkpointing).extend(due.iter().map(|lease| lease.id));
+        let due: Vec<_> = due.take(max_count).collect();
+        for lease in &due {
+            leases.deadlines.checkpointing.insert(lease.id);
+        }
         due
     }
 

@@ -36,7 +36,9 @@ impl Leases {
     /// [`track`](Self::track).
     pub fn new(all: OrdMap<i64, Lease>) -> Self {
         let mut deadlines = Deadlines::default();
-        all.values().for_each(|lease| deadlines.begin(lease, 0));
+        for lease in all.values() {
+            deadlines.begin(lease, 0);
+        }
         Self {
             deadlines,
             all,

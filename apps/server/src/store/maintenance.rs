@@ -98,7 +98,8 @@ impl Signal {
         let mut pending = self.pending.lock();
         if !pending.has_exited {
             pending.shrink.push(reply);
-            (pending.dirty, pending.urgent) = (true, true);
+            pending.dirty = true;
+            pending.urgent = true;
             self.changed.notify_all();
         }
     }

@@ -143,8 +143,9 @@ impl Selection {
         if !self.is_by_value() {
             self.sort_and_truncate();
         }
-        let mut found = self.found.iter();
-        found.try_for_each(|found| budget.charge_read(&found.version))?;
+        for found in &self.found {
+            budget.charge_read(&found.version)?;
+        }
         Ok(self)
     }
 

@@ -53,7 +53,9 @@ impl Store {
         self.pending_restore = None;
         let mut head = Vec::new();
         snapshot.take(NAME_BYTES_MAX).read_to_end(&mut head)?;
-        if let (true, Some(staging)) = (head.starts_with(RECEIVED.as_bytes()), &self.staging) {
+        if head.starts_with(RECEIVED.as_bytes())
+            && let Some(staging) = &self.staging
+        {
             let file = staging.take(&String::from_utf8_lossy(&head))?;
             self.pending_restore = Some(PendingRestore::Staged(file.into()));
             return Ok(());

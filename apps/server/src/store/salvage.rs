@@ -45,9 +45,8 @@ impl Salvage {
     /// On an I/O error, returns the error and leaves the file unchanged.
     pub fn finish(self) -> Result<(), StoreError> {
         let write = self.disk.write()?;
-        write.remove(&Vec::from_iter(
-            self.corrupt.iter().map(|(revision, _)| *revision),
-        ))?;
+        let revisions: Vec<_> = self.corrupt.iter().map(|(revision, _)| *revision).collect();
+        write.remove(&revisions)?;
         write.set_sum(self.intact);
         write.finish()
     }

@@ -114,11 +114,14 @@ impl Reader {
     /// Returns whether the ranges of a transaction are expensive to read.
     pub fn is_long_txn(&self, request: &TxnRequest) -> bool {
         let mut ops = request.success.iter().chain(&request.failure);
-        ops.any(
-            |op| matches!(&op.request, Some(Request::RequestRange(inner)) if sorts_values(inner)),
-        ) || self
-            .shared
-            .has_at_least_keys(&ranges(request), LONG_READ_KEYS)
+        let has_sort = ops.any(|op| match &op.request {
+            Some(Request::RequestRange(range)) => sorts_values(range),
+            _ => false,
+        });
+        has_sort
+            || self
+                .shared
+                .has_at_least_keys(&ranges(request), LONG_READ_KEYS)
     }
 
     /// Returns whether listing all leases is expensive.

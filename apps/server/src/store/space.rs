@@ -132,13 +132,21 @@ impl Space {
             && let Err(error) = resized
         {
             let dir = self.dir.display();
-            tracing::warn!(%dir, %error, "cannot reserve disk space; if the disk fills up, even deletions may be rejected");
+            tracing::warn!(
+                %dir,
+                %error,
+                "cannot reserve disk space; if the disk fills up, even deletions may be rejected"
+            );
         }
     }
 
     /// Measures the disk, if the reserve is used.
     fn usage(&self) -> Option<Usage> {
-        self.has_reserve.then(|| self.reserve.usage().ok())?
+        if self.has_reserve {
+            self.reserve.usage().ok()
+        } else {
+            None
+        }
     }
 
     fn free_bytes(&self) -> Option<u64> {

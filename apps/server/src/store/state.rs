@@ -122,12 +122,9 @@ impl State {
 
     /// Undoes all writes at or after `revision`.
     pub fn undo(&mut self, revision: Revision) {
-        while self
-            .recent
-            .back()
-            .is_some_and(|(written, _)| *written >= revision)
+        while let Some((written, record)) =
+            self.recent.pop_back_if(|(written, _)| *written >= revision)
         {
-            let (written, record) = self.recent.pop_back().expect("queue should not be empty");
             self.index.pop(&record.key, written);
             self.recent_bytes -= record.bytes();
             self.bytes -= record.bytes() as u64;
@@ -207,12 +204,10 @@ impl State {
         if checkpoint.position < self.durable.position {
             return;
         }
-        while self
+        while let Some((_, record)) = self
             .recent
-            .front()
-            .is_some_and(|(written, _)| written.main <= checkpoint.revision)
+            .pop_front_if(|(written, _)| written.main <= checkpoint.revision)
         {
-            let (_, record) = self.recent.pop_front().expect("queue should not be empty");
             self.recent_bytes -= record.bytes();
         }
         self.durable = checkpoint;

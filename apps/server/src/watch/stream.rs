@@ -132,9 +132,7 @@ impl Stream {
             self.memory = None;
             // A pending progress request may be waiting only for the hub to reach its revision. No
             // other branch of the `select!` would wake up in that case.
-            let pending_progress = self
-                .pending_progress
-                .map_or(0, |pending_progress| pending_progress.first);
+            let target = self.pending_progress.map_or(0, |pending| pending.first);
             let done = tokio::select! {
                 status = &mut self.termination => Err(status),
                 request = self.requests.message(), if !self.has_all_requests => {
@@ -145,7 +143,7 @@ impl Stream {
                     self.report_idle();
                     Ok(())
                 }
-                () = self.hub.wait_dispatched(pending_progress), if self.hub.dispatched() < pending_progress => Ok(()),
+                () = self.hub.wait_dispatched(target), if self.hub.dispatched() < target => Ok(()),
             };
             if let Err(status) = done {
                 return Some(Err(status));
@@ -161,9 +159,7 @@ impl Stream {
             Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id),
             Some(RequestUnion::ProgressRequest(_)) => {
                 let last = self.hub.revision();
-                let first = self
-                    .pending_progress
-                    .map_or(last, |pending_progress| pending_progress.first);
+                let first = self.pending_progress.map_or(last, |pending| pending.first);
                 self.pending_progress = Some(PendingProgress { first, last });
             }
             None => {}

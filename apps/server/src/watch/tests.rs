@@ -46,11 +46,11 @@ impl TestStore {
     /// Installs a snapshot of another replica's store.
     fn restore(&mut self, other: &Self) {
         let mut bytes = Vec::new();
-        let snapshot = other
+        let mut snapshot = other
             .store
             .snapshot()
             .expect("in-memory store should not fail");
-        { snapshot }
+        snapshot
             .write_to(&mut bytes)
             .expect("writing to a Vec should not fail");
         self.store

@@ -228,8 +228,8 @@ mod tests {
 
     #[test]
     fn public_key_verifies_tokens_signed_with_private_key() {
-        let [pair, other] =
-            [(); 2].map(|()| KeyPair::generate().expect("key generation should succeed"));
+        let pair = KeyPair::generate().expect("key generation should succeed");
+        let other = KeyPair::generate().expect("key generation should succeed");
         let private = file(&pair.serialize_pem());
         let public = file(&pair.public_key_pem());
         let other_public = file(&other.public_key_pem());

@@ -128,9 +128,11 @@ impl Bursts {
         let all = std::mem::take(&mut self.by_directory).into_iter();
         let (ended, open): (BTreeMap<_, _>, _) = all.partition(|(_, burst)| has_ended(burst));
         self.by_directory = open;
-        let mut ended = Vec::from_iter(ended.into_values());
+        let mut ended: Vec<_> = ended.into_values().collect();
         ended.sort_by_key(|burst| burst.revision_before);
-        ended.into_iter().for_each(|burst| self.close(burst));
+        for burst in ended {
+            self.close(burst);
+        }
     }
 
     fn close(&mut self, burst: Burst) {
@@ -195,9 +197,7 @@ mod tests {
     #[test]
     fn pause_ends_a_burst() {
         let found = bursts(4_000, (0..30).map(|_| "/key".into()));
-        assert_eq!(
-            found,
-            Vec::from_iter((10..30).map(|n| (1, "/key".into(), n)))
-        );
+        let expected: Vec<(usize, String, u64)> = (10..30).map(|n| (1, "/key".into(), n)).collect();
+        assert_eq!(found, expected);
     }
 }

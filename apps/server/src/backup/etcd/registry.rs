@@ -89,16 +89,13 @@ fn lease(entry: Entry) -> io::Result<(i64, Lease)> {
     let StoredLease { id, ttl } = stored
         .filter(is_valid)
         .ok_or_else(|| corrupt("invalid lease record"))?;
-    let granted = 0;
-    Ok((
+    let lease = Lease {
         id,
-        Lease {
-            id,
-            ttl,
-            granted,
-            remaining: 0,
-        },
-    ))
+        ttl,
+        granted: 0,
+        remaining: 0,
+    };
+    Ok((id, lease))
 }
 
 fn user(entry: Entry) -> io::Result<User> {

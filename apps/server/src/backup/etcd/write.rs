@@ -223,9 +223,9 @@ impl NewPage {
     /// Appends the data of the next element and returns its offset relative to that element.
     fn add(&mut self, parts: &[&[u8]]) -> u32 {
         let offset = self.count * ELEMENT_BYTES - self.elements.len() + self.content.len();
-        parts
-            .iter()
-            .for_each(|part| self.content.extend_from_slice(part));
+        for part in parts {
+            self.content.extend_from_slice(part);
+        }
         offset as u32
     }
 }

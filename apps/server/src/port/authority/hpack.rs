@@ -153,7 +153,8 @@ fn decompress(bytes: &[u8]) -> Option<Vec<u8>> {
         match characters.get(code) {
             Some(character) => {
                 text.push(*character);
-                (code, length) = (0, 0);
+                code = 0;
+                length = 0;
             }
             None => code -= characters.len(),
         }

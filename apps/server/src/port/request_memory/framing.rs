@@ -50,7 +50,9 @@ impl Framing {
         }
         let mut plain = vec![0; GRPC_HEADER_BYTES];
         let decoder = MultiGzDecoder::new(&message[GRPC_HEADER_BYTES..]);
-        let length = (decoder.take(max_bytes as u64 + 1).read_to_end(&mut plain))
+        let length = decoder
+            .take(max_bytes as u64 + 1)
+            .read_to_end(&mut plain)
             .map_err(|error| Status::internal(format!("cannot decompress the message: {error}")))?;
         if length > max_bytes {
             return Err(message_too_large(length, max_bytes));

@@ -179,8 +179,10 @@ impl RequestBudget {
     fn reject_oldest_requests(&self) {
         loop {
             let mut shared = self.shared.lock();
-            let is_full = shared.bytes > TOTAL_BYTES_MAX;
-            let Some((_, oldest)) = is_full.then(|| shared.requests.pop_first()).flatten() else {
+            if shared.bytes <= TOTAL_BYTES_MAX {
+                return;
+            }
+            let Some((_, oldest)) = shared.requests.pop_first() else {
                 return;
             };
             // Lock order: a buffer is always locked before `shared`.
@@ -197,7 +199,7 @@ impl RequestState {
     fn end(&self, end: Result<(), Status>) {
         let mut buffer = self.buffer.lock();
         if end.is_err() {
-            (buffer.bytes, buffer.permit, buffer.end) = (BytesMut::new(), None, None);
+            *buffer = Buffer::default();
         }
         buffer.end.get_or_insert(end);
         self.changed.notify_one();

@@ -105,8 +105,10 @@ mod tests {
         let mut warnings = Warnings::default();
         let file = [expiring("CN=one", day(40))];
         let hours = (0..40 * 24).map(|hour| day(0) + Duration::hours(hour));
-        let warned = hours.filter(|now| warnings.due(&source(), &file, *now).is_some());
-        assert_eq!(Vec::from_iter(warned), Vec::from_iter((10..40).map(day)));
+        let warned: Vec<_> = hours
+            .filter(|now| warnings.due(&source(), &file, *now).is_some())
+            .collect();
+        assert_eq!(warned, (10..40).map(day).collect::<Vec<_>>());
     }
 
     #[test]

@@ -276,11 +276,14 @@ impl Disk {
         write: DiskWrite,
         checkpoint: &Checkpoint,
     ) -> Result<ReplaceGuard<'_>, StoreError> {
-        let _lock = self.replace_lock.lock();
+        let lock = self.replace_lock.lock();
         let database = self.database();
         let old_view = self.health.attempt("read", || Ok(database.begin_read()?))?;
         *self.old_view.lock() = Some(CatchDropPanic::new(old_view));
-        let guard = ReplaceGuard { disk: self, _lock };
+        let guard = ReplaceGuard {
+            disk: self,
+            _lock: lock,
+        };
         write.commit(checkpoint)?;
         Ok(guard)
     }

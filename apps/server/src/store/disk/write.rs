@@ -80,7 +80,9 @@ impl DiskWrite {
                 stored.clear();
                 record.encode(*revision, &mut stored);
                 let replaced = table.insert((revision.main, revision.sub), &stored[..])?;
-                replaced.inspect(|old| sum.subtract(old.value()));
+                if let Some(old) = replaced {
+                    sum.subtract(old.value());
+                }
                 sum.add(&stored);
             }
             self.sum.set(sum);

@@ -1,6 +1,8 @@
 //! Tests of command cost limits. They check what is charged, that all members compute the same
 //! cost, and that a rejected command has no effect.
 
+use littleraft_api::etcdserverpb::range_request::{SortOrder, SortTarget};
+
 use super::*;
 use crate::command::Limits;
 
@@ -99,8 +101,8 @@ fn all_members_agree_on_rejecting_a_command() {
         ..get("a", "b")
     };
     let newest = RangeRequest {
-        sort_target: 3,
-        sort_order: 2,
+        sort_target: SortTarget::Mod.into(),
+        sort_order: SortOrder::Descend.into(),
         ..first.clone()
     };
     let nested = TxnRequest {

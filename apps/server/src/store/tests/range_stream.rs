@@ -33,7 +33,9 @@ fn merged(mut stream: RangeStream) -> (RangeResponse, usize) {
         let bytes: usize = chunk.kvs.iter().map(|kv| kv.value.len()).sum();
         assert!(bytes < 300_000, "{bytes} bytes in one chunk");
         all.kvs.extend(chunk.kvs);
-        (all.header, all.more, all.count) = (chunk.header, chunk.more, chunk.count);
+        all.header = chunk.header;
+        all.more = chunk.more;
+        all.count = chunk.count;
         chunks += 1;
     }
     (all, chunks)
@@ -103,7 +105,8 @@ fn merged_chunks_equal_the_whole_range() {
 fn stream_ignores_later_writes_and_fails_after_compaction() {
     let mut store = filled_store();
     let reader = store.reader();
-    let [mut one, mut other] = [(); 2].map(|()| open_stream(&reader, all()));
+    let mut one = open_stream(&reader, all());
+    let mut other = open_stream(&reader, all());
     one.next().unwrap();
     other.next().unwrap();
     store.apply(put("key98", "new")).unwrap();
