@@ -46,7 +46,7 @@ pub enum RecoverError {
     /// The store cannot be opened.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The data directory belongs to etcd.
+    /// The data directory belongs to etcd or cannot be accessed.
     #[error(transparent)]
     DataDir(#[from] DirError),
     /// The data directory is unusable, or the output cannot be written.
@@ -81,9 +81,15 @@ fn inspect_and_recover(args: &RecoverArgs) -> Result<(), RecoverError> {
     let file = store_file(dir);
     let restore = "little-raft snapshot restore URL";
     let (survivor, archive) = args.options.inspect(dir, restore, |id| format!("{id:x}"))?;
-    let salvage = (args.salvage && file.exists())
-        .then(|| Salvage::open(&file))
-        .transpose()?;
+    let has_store = file.try_exists().map_err(|source| DirError::Io {
+        path: dir.into(),
+        source,
+    })?;
+    let salvage = if args.salvage && has_store {
+        Some(Salvage::open(&file)?)
+    } else {
+        None
+    };
     for (revision, key) in salvage.iter().flat_map(|salvage| &salvage.corrupt) {
         writeln!(
             io::stdout(),
@@ -107,7 +113,7 @@ fn inspect_and_recover(args: &RecoverArgs) -> Result<(), RecoverError> {
         let recovered = recover_with(&store, checkpoint.revision.unsigned_abs())?;
         salvage.finish()?;
         recovered
-    } else if file.exists() {
+    } else if has_store {
         let store = Store::open(&file)?;
         recover_with(&store, store.revision())?
     } else {

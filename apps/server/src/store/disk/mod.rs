@@ -74,7 +74,7 @@ impl Drop for ReplaceGuard<'_> {
 /// Opens or creates the database. A new file is renamed into place only when complete, because a
 /// file left half-initialized by a crash would look corrupt.
 fn open_or_create(builder: &redb::Builder, path: &Path) -> Result<Database, DatabaseError> {
-    if path.exists() {
+    if path.try_exists()? {
         data_dir::sync_parent_dir(path)?;
         return builder.create(path);
     }
@@ -86,7 +86,7 @@ fn open_or_create(builder: &redb::Builder, path: &Path) -> Result<Database, Data
         Err(Errno::WOULDBLOCK) => return Err(DatabaseError::DatabaseAlreadyOpen),
         Err(error) => return Err(io::Error::from(error).into()),
     }
-    if path.exists() {
+    if path.try_exists()? {
         return builder.create(path);
     }
     file.set_len(0)?;
