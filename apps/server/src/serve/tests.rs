@@ -5,6 +5,7 @@ use bytes::Bytes;
 use clap::Parser;
 use littleraft::raw::{DurableStateMachine, LibraryState, LogId};
 use littleraft_api::etcdserverpb::{PutRequest, RangeRequest};
+use littleraft_test_support::until;
 use littleraft_tools::restore::{Restoration, restore_cluster};
 
 use super::*;
@@ -74,10 +75,11 @@ fn corruption_found_by_a_read_stops_the_server() {
     });
 
     // After this write, only a read can reveal the corruption.
-    while reader.attributes().is_empty() {
-        let early = result.recv_timeout(Duration::from_millis(10));
+    until("the member's attributes", || {
+        let early = result.try_recv();
         assert!(early.is_err(), "{early:?}");
-    }
+        !reader.attributes().is_empty()
+    });
     let request = RangeRequest {
         key,
         ..RangeRequest::default()

@@ -4,6 +4,8 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
+use littleraft_test_support::until;
+
 use super::*;
 use crate::command::MemberAttributes;
 
@@ -80,9 +82,7 @@ fn reads_continue_while_a_snapshot_is_synced() {
     let flush_guard = file.flush.lock();
     let flushes = file.flushes();
     let restored = thread::spawn(move || store.commit());
-    while file.flushes() == flushes {
-        thread::yield_now();
-    }
+    until("the start of the sync", || file.flushes() > flushes);
     let (response, receiver) = channel();
     let during = reader.clone();
     thread::spawn(move || response.send(contents(&during, 0)));
