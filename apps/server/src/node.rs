@@ -285,8 +285,8 @@ impl Node {
         changed.map_err(members_error_status)
     }
 
-    /// A change of voters takes up to six round trips. Like other timeouts, this one at most
-    /// doubles on a slow network.
+    /// Returns the timeout for a membership change, which takes up to six round trips. On a slow
+    /// network, it grows with the effective election timeout, up to twice its configured value.
     fn change_timeout(&self) -> Duration {
         let status = self.status();
         let configured = CHANGE_TIMEOUT.max(3 * status.timing.election);

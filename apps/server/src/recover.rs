@@ -131,7 +131,7 @@ fn empty_store_at(position: LogId) -> io::Result<Store> {
     Ok(store)
 }
 
-/// Recovers the cluster, given the store and its `store_revision` revision.
+/// Recovers the cluster. The revision is passed separately, because `store` may be a substitute.
 fn recover(
     dir: &Path,
     archive: Option<&Archive>,

@@ -59,7 +59,7 @@ fn restored(data_dir: &Path) -> Option<Member> {
     base.membership.member(log.identity().replica).cloned()
 }
 
-/// Returns whether the flags suffice for the member `former`, which has lost its data. The operator
+/// Returns whether the flags describe the member `former`, which has lost its data. The operator
 /// may have removed the `--initial-*` flags, whose defaults describe a new single-member cluster.
 fn is_described(args: &ServeArgs, former: &Member) -> bool {
     let described = args.member.initial_members();
@@ -69,7 +69,8 @@ fn is_described(args: &ServeArgs, former: &Member) -> bool {
 }
 
 /// Returns whether `url` is newer than the recorded address, as after a `member update` while the
-/// member was down. The default URL and the one from which the ID was derived are not.
+/// member was down. The default URL and the URL from which the ID was derived never count as newer,
+/// because they only show that the flag was omitted or not updated.
 fn has_moved(recorded: &Member, url: &str) -> bool {
     let is_elsewhere = |address| !is_same_endpoint(address, &recorded.address);
     url != DEFAULT_PEER_URL

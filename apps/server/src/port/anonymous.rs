@@ -34,8 +34,8 @@ pub(super) struct AnonymousConnections {
     state: Mutex<State>,
 }
 
-/// Invariant: `requests` is the total of the requests in `connections`. `addresses` contains exactly
-/// the keys of `connections` and has no empty sets.
+/// Invariant: `requests` is the total of the requests in `connections`. `addresses` contains
+/// exactly the keys of `connections` and has no empty sets.
 #[derive(Default)]
 struct State {
     /// The connections by sequence number, oldest first.

@@ -35,7 +35,7 @@ const ARCHIVE_INTERVAL: Duration = Duration::from_secs(1);
 struct Members {
     api: Arc<Api>,
     connection: Connection,
-    /// The user who has logged in last, in whose name the members are read.
+    /// The most recently authenticated user. Requests to the other members use this user's token.
     user: Arc<Mutex<Option<String>>>,
 }
 

@@ -42,8 +42,8 @@ pub(super) fn configure<M: RawStateMachine>(
     };
     let witnesses = all.filter(|member| member.is_witness);
     settings.witnesses = witnesses.map(|member| member.id).collect();
-    // `join` needs no token, so the default must not contradict the cluster's. It does count if
-    // the flags describe a new cluster, which must not run on another one's volumes.
+    // Joining needs no token, so omit the default token, which may differ from the cluster's. Keep
+    // it if the flags describe a new cluster, so that the volumes of another cluster are rejected.
     let describes_cluster = !config.joins && config.initial_members.len() > 1;
     if join_at.is_none() || describes_cluster || config.token != DEFAULT_TOKEN {
         settings.token.clone_from(&config.token);
@@ -57,11 +57,11 @@ pub(super) fn configure<M: RawStateMachine>(
 }
 
 /// Waits until the replica has started. Stops it and returns `false` if a shutdown signal arrives
-/// first. Clients wait no longer than they would for a leader.
+/// first. Waiting clients are rejected after the request timeout.
 ///
 /// # Errors
 ///
-/// Returns the replica's error. That is `NotAccepted` if [`corrected`] may resolve it.
+/// Returns the replica's error, which is `NotAccepted` if [`corrected`] may resolve it.
 pub(super) async fn wait<M: RawStateMachine>(
     config: &Config,
     replica: &Replica<M>,
@@ -98,7 +98,7 @@ async fn report_until_rejected<M: RawStateMachine>(
         })
         .await;
         if status.stopped.is_some() {
-            // `started` has the error.
+            // The caller gets the error from `Replica::started`.
             return std::future::pending().await;
         }
         last = status.joining;
@@ -192,8 +192,8 @@ fn has_moved(config: &Config) -> bool {
     replica_id(&config.peer_url) != replica_id(&config.peer_address)
 }
 
-/// Changes the member's ID. Another entry with that ID takes the previous one, so that its address
-/// is kept.
+/// Changes the member's ID. If another initial member has that ID, the two IDs are swapped, so that
+/// the other member's address stays in the list.
 fn set_id(config: &mut Config, id: ReplicaId) {
     for member in &mut config.initial_members {
         if member.id == config.id {

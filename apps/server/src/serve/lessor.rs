@@ -160,8 +160,8 @@ async fn expire_leases(node: &Node, reader: &Reader, lessor: &Lessor) -> Result<
     }
 }
 
-/// Waits for keep-alives that the network has delayed. Each needs a quorum, which a leader on a
-/// slow network can lose for longer than a TTL without stepping down.
+/// Waits for keep-alives that the network has delayed. A keep-alive succeeds only once a quorum has
+/// confirmed the leader, which on a slow network can take longer than a TTL.
 async fn wait_for_keep_alives(node: &Node) -> Result<(), Status> {
     node.barrier().await?;
     let status = node.status();

@@ -14,12 +14,12 @@ use crate::store::{Reader, Revision, StoreError};
 const STEP_BYTES: usize = 1_000_000;
 const PAUSE: Duration = Duration::from_millis(100);
 const EXISTENCE_INTERVAL: Duration = Duration::from_secs(1);
-/// The intervals at which a postponed repair is reconsidered, and at which it is logged.
+/// The interval between checks of whether a postponed repair can start.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const RETRIES_PER_WARNING: u64 = 60;
 
 /// Scrubs the store once per interval. If corruption is found, the store is marked as failed, which
-/// triggers a repair. A repair takes this member out of service, so that is postponed until
+/// triggers a repair. A repair takes this member out of service, so it is postponed until
 /// `can_repair` returns `true`.
 pub(super) async fn run(reader: Reader, interval: Duration, can_repair: impl Fn() -> bool) {
     let error = loop {

@@ -138,8 +138,9 @@ struct Phase {
     ended: CancellationToken,
 }
 
-/// Serves any client during a repair, and `router` to an HTTP/1 client during the rest of startup.
-/// Returns a gRPC or gateway client once startup completes, or rejects it if startup is overdue.
+/// Handles a client that connects during startup. During a repair, every client is served here.
+/// Otherwise, only HTTP/1 clients of the monitoring endpoints are. A gRPC or gateway client is
+/// returned once startup completes, or rejected if startup is overdue.
 async fn serve_early(client: Client, mut phase: Phase) -> Option<Client> {
     let ended = phase.ended;
     let repairing = phase.repairing.wait_for(Option::is_some);

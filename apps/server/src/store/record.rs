@@ -102,8 +102,8 @@ impl Record {
         out[start..start + 4].copy_from_slice(&checksum.to_le_bytes());
     }
 
-    /// Returns the key of an encoded record without verifying it, or nothing if its length is
-    /// invalid.
+    /// Returns the key of an encoded record without verifying it, or an empty slice if the key
+    /// length is invalid.
     pub(super) fn unverified_key(stored: &[u8]) -> &[u8] {
         let parts = stored
             .get(HEADER_BYTES - 4..)

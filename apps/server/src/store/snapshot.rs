@@ -1,9 +1,9 @@
 //! Serializes the entire store as a byte stream, for replicas that lag too far behind.
 //!
-//! A snapshot starts with a magic number, the revision, the compaction revision, the history
-//! checksum and the length-prefixed registry. The records follow, each consisting of a length, a
-//! revision and the encoded record. The snapshot ends with a zero length and the CRC-32C of all
-//! preceding bytes. Integers are little-endian.
+//! A snapshot starts with a magic number, the revision, the compaction revision, the digest and the
+//! length-prefixed registry. The records follow, each consisting of a length, a revision and the
+//! encoded record. The snapshot ends with a zero length and the CRC-32C of all preceding bytes.
+//! Integers are little-endian.
 
 use std::io::{self, Read, Write};
 

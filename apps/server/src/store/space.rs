@@ -140,7 +140,7 @@ impl Space {
         }
     }
 
-    /// Measures the disk, if the reserve is used.
+    /// Returns the disk usage, or `None` if there is no reserve or the usage is unavailable.
     fn usage(&self) -> Option<Usage> {
         if self.has_reserve {
             self.reserve.usage().ok()

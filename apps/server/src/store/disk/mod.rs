@@ -33,8 +33,7 @@ pub use write::DiskWrite;
 const RECORDS: TableDefinition<'_, (i64, u32), &[u8]> = TableDefinition::new("records");
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const CHECKPOINT: &str = "point";
-/// The metadata key of the registry. It is named "attributes" because early versions stored only
-/// member attributes there.
+/// The metadata key of the registry, which includes the member attributes.
 const REGISTRY: &str = "attributes";
 const SUM: &str = "sum";
 /// The size of redb's cache. redb's default of 1 GiB is too large for running three members on a
