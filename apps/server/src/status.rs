@@ -109,7 +109,8 @@ statuses! {
     /// reconnect automatically.
     too_much_unread: Unavailable "too many unread watch events are buffered";
     /// The request was rejected because the leader cannot append to its log.
-    log_full: ResourceExhausted "the leader cannot write to its log: its disk is full, or it has too many open files";
+    log_full: ResourceExhausted
+        "the leader cannot write to its log: its disk is full, or it has too many open files";
     /// This server is stopping.
     stopped: Unavailable "server stopped";
     /// No member has this ID.
@@ -123,29 +124,34 @@ statuses! {
     /// The cluster has reached the learner limit.
     too_many_learners: FailedPrecondition "too many learner members in cluster";
     /// The change would leave too few started members.
-    not_enough_started: FailedPrecondition "re-configuration failed due to not enough started members";
+    not_enough_started: FailedPrecondition
+        "re-configuration failed due to not enough started members";
     /// The change would leave too few healthy members.
     unhealthy: Unavailable "unhealthy cluster";
     /// The member is already a voter.
     not_a_learner: FailedPrecondition "can only promote a learner member";
     /// The learner has not caught up.
-    learner_not_ready: FailedPrecondition "can only promote a learner member which is in sync with leader";
+    learner_not_ready: FailedPrecondition
+        "can only promote a learner member which is in sync with leader";
     /// This replica is not the leader.
     not_leader: FailedPrecondition "not leader";
     /// The transfer target is not a voter.
     bad_transferee: FailedPrecondition "bad leader transferee";
     /// The transfer target is a witness, which has no data.
-    witness_not_eligible: FailedPrecondition "bad leader transferee: a witness cannot become leader";
+    witness_not_eligible: FailedPrecondition
+        "bad leader transferee: a witness cannot become leader";
     /// No name was given for the new witness, and a witness cannot publish its own name.
     unnamed_witness: InvalidArgument "a witness requires a name";
     /// Alarms cannot be raised manually.
-    alarm_without_cause: FailedPrecondition "alarms cannot be raised manually; they are set and cleared automatically";
+    alarm_without_cause: FailedPrecondition
+        "alarms cannot be raised manually; they are set and cleared automatically";
     /// The downgrade target is not a valid version.
     bad_downgrade_format: InvalidArgument "wrong downgrade target version format";
     /// The downgrade target is not the previous minor version.
     bad_downgrade_version: InvalidArgument "invalid downgrade target version";
     /// etcd cannot read this server's store.
-    downgrade_unsupported: FailedPrecondition "etcd cannot read this server's data; export it with `little-raft snapshot save \
+    downgrade_unsupported: FailedPrecondition
+        "etcd cannot read this server's data; export it with `little-raft snapshot save \
          --format etcd`";
     /// The transfer target did not catch up in time.
     transfer_timed_out: Unavailable "request timed out, leader transfer took too long";

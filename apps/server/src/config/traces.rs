@@ -31,11 +31,21 @@ pub struct TraceArgs {
     distributed_tracing_instance_id: Option<String>,
     /// Number of requests to sample per million. If the client sends a traceparent header, its
     /// sampling decision takes precedence.
-    #[arg(long, default_value_t = 0, value_parser = value_parser!(u32).range(..=i64::from(MILLION)))]
+    #[arg(
+        long,
+        default_value_t = 0,
+        value_parser = value_parser!(u32).range(..=i64::from(MILLION))
+    )]
     distributed_tracing_sampling_rate: u32,
     // The etcd 3.5 names are separate flags, because a clap alias would apply only to the command
     // line and not to environment variables or the configuration file.
-    #[arg(long, hide = true, default_missing_value = "true", num_args = 0..=1, require_equals = true)]
+    #[arg(
+        long,
+        hide = true,
+        default_missing_value = "true",
+        num_args = 0..=1,
+        require_equals = true
+    )]
     experimental_enable_distributed_tracing: Option<bool>,
     #[arg(long, hide = true, value_parser = collector)]
     experimental_distributed_tracing_address: Option<Uri>,
@@ -115,7 +125,8 @@ mod tests {
         let defaults = ("http://localhost:4317/".into(), "etcd".into(), None, 0.0);
         assert_eq!(read("--enable-distributed-tracing"), Some(defaults));
         let line = "--enable-distributed-tracing=true --distributed-tracing-address=[::1]:1 \
-            --distributed-tracing-service-name=s --distributed-tracing-instance-id=i --distributed-tracing-sampling-rate=250000";
+            --distributed-tracing-service-name=s --distributed-tracing-instance-id=i \
+            --distributed-tracing-sampling-rate=250000";
         let given = ("http://[::1]:1/".into(), "s".into(), Some("i".into()), 0.25);
         assert_eq!(read(line), Some(given));
         assert_eq!(read(&line.replace("--", "--experimental-")), read(line));
