@@ -3,5 +3,6 @@
 pub use crate::proposal::{Committed, ProposeOptions};
 pub use crate::session::{RequestId, Session};
 
+pub use crate::replica::WeakReplica;
 pub use crate::replica::leadership::Leadership;
-pub use crate::replica::{StaleRead, WeakReplica};
+pub use crate::replica::reads::StaleRead;

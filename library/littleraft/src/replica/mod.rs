@@ -3,17 +3,16 @@
 pub(crate) mod export;
 pub(crate) mod leadership;
 mod members;
+pub(crate) mod reads;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
 use littleraft_core::{Codec, EntryKind, ReplicaId};
 
 use crate::apply::waiter::Waiter;
-use crate::apply::{Applier, ApplyWork, StateRead};
+use crate::apply::{Applier, ApplyWork};
 use crate::callback::contain_panic;
 use crate::error::{ProposeError, ReadError, StartError, StopReason};
 use crate::host::Host;
@@ -21,17 +20,13 @@ use crate::membership::MemberRules;
 use crate::node::{Env, Signals};
 use crate::pending::{Pending, Responder};
 use crate::proposal::{Committed, ProposeOptions};
-use crate::requests::{Request, RequestSender};
+use crate::requests::RequestSender;
 use crate::session::Session;
 use crate::session::table::SessionCommand;
 use crate::state_machine::raw::{InMemory, RawStateMachine};
 use crate::status::shared::SharedStatus;
 use crate::status::{RequestCounts, Status};
 use crate::transport::Inbox;
-
-/// The size limit of a leader query. Queries are sent on the same path as heartbeats, so a large
-/// query would delay the heartbeats.
-const QUERY_BYTES_MAX: usize = 16 << 10;
 
 const NO_SESSIONS: &str = "sessions require the state machine to define `RESPONSE_ENCODING`";
 
@@ -52,20 +47,6 @@ pub struct Replica<M: RawStateMachine> {
 pub struct WeakReplica<M: RawStateMachine> {
     /// Set at startup.
     handle: Arc<OnceLock<Weak<Handle<M>>>>,
-}
-
-/// The result of a stale read, with information about its freshness.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
-#[non_exhaustive]
-pub struct StaleRead<T> {
-    /// The value that the closure returned.
-    pub value: T,
-    /// The applied index of the state machine at the time of the read.
-    pub applied: u64,
-    /// The time since the replica was last in contact with the cluster, measured when the read
-    /// started. Writes that were acknowledged during this time may be missing. It is
-    /// [`Duration::MAX`] if there has been no contact since startup.
-    pub since_last_contact: Duration,
 }
 
 struct Handle<M: RawStateMachine> {
@@ -169,192 +150,6 @@ impl<M: RawStateMachine> Replica<M> {
             ProposeOptions::new(),
             Waiter::Session,
         )
-    }
-
-    /// Runs the closure on the state machine, and returns its result. The read is linearizable on
-    /// any replica: it observes every command that was acknowledged before this call.
-    ///
-    /// Concurrent reads share one round of heartbeats. No commands are applied while the closure
-    /// runs, so it must return quickly and must not wait for a replica. It does not run if the read
-    /// has timed out or the [`Pending`] was dropped.
-    ///
-    /// For long or concurrent reads, return a view of the state, such as a read transaction or an
-    /// `Arc` of immutable data, and do the work on your own thread. A view does not follow later
-    /// commands, so take one per read. A repair drops the state machine and moves its files aside,
-    /// so release views of those files in [`before_repair`](crate::Builder::before_repair).
-    ///
-    /// ```
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let replica = leader()?;
-    /// replica.propose(3).wait()?;
-    /// assert_eq!(replica.read(|counter| counter.0).wait()?, 3);
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// Returns an error if no leader confirms the read within the
-    /// [timeout](crate::config::Config::timeout), or if the replica is overloaded or stopped. It
-    /// is always safe to retry a read.
-    pub fn read<T: Send + 'static>(
-        &self,
-        f: impl FnOnce(&M) -> T + Send + 'static,
-    ) -> Pending<T, ReadError> {
-        self.handle.requests.read(0, |responder| {
-            Request::Read(state_read(0, responder, |machine, _| f(machine)))
-        })
-    }
-
-    /// Reads the state machine once this replica has applied `index`, without contacting the
-    /// leader. Pass the [index](Committed::index) of a write to get read-your-writes consistency on
-    /// any replica.
-    ///
-    /// ```
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # use littleraft::request::ProposeOptions;
-    /// # let replica = leader()?;
-    /// let committed = replica.propose_with(3, ProposeOptions::new()).wait()?;
-    /// let total = replica.read_at_least(committed.index, |counter| counter.0).wait()?;
-    /// assert!(total >= committed.response);
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// Returns [`NotReached`](crate::error::Unavailable::NotReached) if the index is not applied
-    /// within the timeout.
-    pub fn read_at_least<T: Send + 'static>(
-        &self,
-        index: u64,
-        f: impl FnOnce(&M) -> T + Send + 'static,
-    ) -> Pending<T, ReadError> {
-        self.handle.requests.read(0, |responder| {
-            Request::ReadAtLeast(state_read(index, responder, |machine, _| f(machine)))
-        })
-    }
-
-    /// Reads the local state machine, which may be out of date. The read does not require a leader
-    /// and has no timeout. The result includes the applied index.
-    ///
-    /// While the log is being replayed after a restart, the state may be older than in earlier
-    /// reads. To avoid this, complete one [`read`](Self::read) first.
-    ///
-    /// ```
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let replica = leader()?;
-    /// let stale = replica.read_stale(|counter| counter.0).wait()?;
-    /// println!("{} at index {}", stale.value, stale.applied);
-    /// println!("last contact with the cluster: {:?} ago", stale.since_last_contact);
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn read_stale<T: Send + 'static>(
-        &self,
-        f: impl FnOnce(&M) -> T + Send + 'static,
-    ) -> Pending<StaleRead<T>, ReadError> {
-        let since_last_contact = self.handle.status.since_last_contact();
-        let read = move |machine: &M, applied| StaleRead {
-            value: f(machine),
-            applied,
-            since_last_contact,
-        };
-        self.handle
-            .requests
-            .local(|responder| ApplyWork::Read(state_read(0, responder, read)))
-    }
-
-    /// Waits until the closure returns `Some` for the local state machine, and returns that value.
-    /// Like a [stale read](Self::read_stale), it does not require a leader and has no timeout.
-    ///
-    /// The closure runs on the current state, and again after each batch of entries and each
-    /// received snapshot. It may therefore skip intermediate states, or see the same state twice.
-    /// No commands are applied while it runs, so it must return quickly and must not wait for a
-    /// replica. It does not run while applying is [paused](Status::apply_error).
-    ///
-    /// Dropping the [`Pending`] cancels the wait and drops the closure, immediately unless the
-    /// closure is running.
-    ///
-    /// After a restart or a repair, the state may be older than in earlier reads, and a new replica
-    /// starts with the state that its factory has returned. To avoid both, complete one
-    /// [`read`](Self::read) first. To follow all changes, keep a version in the state, and wait for
-    /// a higher one in a loop.
-    ///
-    /// ```
-    /// # include!(concat!(env!("CARGO_MANIFEST_DIR"), "/doc/counter.rs"));
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let replica = leader()?;
-    /// let seen = replica.read(|counter| counter.0).wait()?;
-    /// let changed = replica.read_when(move |counter| (counter.0 > seen).then_some(counter.0));
-    /// replica.propose(3).wait()?;
-    /// assert_eq!(changed.wait()?, seen + 3);
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// Returns [`Busy`](crate::error::Unavailable::Busy) if the replica is overloaded, or if 65,536
-    /// calls are already waiting. Other reads have their own limit. Returns
-    /// [`Stopped`](crate::error::Unavailable::Stopped) if the replica stops, and
-    /// [`Repairing`](crate::error::Unavailable::Repairing) if a repair drops the state machine. If
-    /// the closure panics, returns [`ReadError::Panicked`], but the replica continues.
-    pub fn read_when<T: Send + 'static>(
-        &self,
-        f: impl FnMut(&M) -> Option<T> + Send + 'static,
-    ) -> Pending<T, ReadError> {
-        self.handle.requests.watch(f)
-    }
-
-    /// Sends a query to the leader's [`handle_query`](crate::StateMachine::handle_query) method,
-    /// bypassing the log. Use it for data that only the leader has, and that may be lost in a
-    /// failover.
-    ///
-    /// The leader first confirms its leadership, as for a [`read`](Self::read). The query is sent
-    /// again after a failover, so the state machine may receive it more than once.
-    ///
-    /// ```
-    /// # use littleraft::transport::MemoryCluster;
-    /// # use littleraft::disk::MemoryDisk;
-    /// use littleraft::raw::{Bytes, LeaderQuery};
-    /// use littleraft::{Context, Replica, StateMachine};
-    ///
-    /// #[derive(Clone, serde::Serialize, serde::Deserialize)]
-    /// struct Terms;
-    ///
-    /// impl StateMachine for Terms {
-    /// #   type Command = ();
-    /// #   type Response = ();
-    /// #   fn apply(&mut self, (): (), _: &Context) {}
-    ///     // ...
-    ///     fn handle_query(&self, query: &LeaderQuery) -> Bytes {
-    ///         format!("term {}", query.term).into()
-    ///     }
-    /// }
-    ///
-    /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let replica = Replica::builder(1).members([(1, "")]).disk(MemoryDisk::new())
-    /// #     .cluster(MemoryCluster::new().link(1)).start(|| Terms)?;
-    /// assert_eq!(replica.query_leader("which term?").wait()?, "term 1");
-    /// # Ok(())
-    /// # }
-    /// ```
-    ///
-    /// # Errors
-    /// Returns an error if the query exceeds 16 KiB, and in the same cases as [`read`](Self::read).
-    pub fn query_leader(&self, query: impl Into<Bytes>) -> Pending<Bytes, ReadError> {
-        let query = query.into();
-        if query.len() > QUERY_BYTES_MAX {
-            return Pending::failed(ReadError::Invalid(format!(
-                "leader query is too large (limit: {QUERY_BYTES_MAX} bytes, size: {} bytes); split \
-                 it, or propose a command instead",
-                query.len()
-            )));
-        }
-        self.handle
-            .requests
-            .read(query.len(), |responder| Request::Query(query, responder))
     }
 
     /// Takes a snapshot of the applied state, and returns its index once it is durable.
@@ -555,25 +350,6 @@ fn encode<M: RawStateMachine>(command: &M::Command) -> io::Result<Bytes> {
     let bytes = (M::COMMAND_ENCODING.encode)(command)?;
     (M::COMMAND_ENCODING.decode)(&bytes)?;
     Ok(bytes)
-}
-
-fn state_read<M, T: Send + 'static>(
-    index: u64,
-    responder: Responder<T, ReadError>,
-    read: impl FnOnce(&M, u64) -> T + Send + 'static,
-) -> StateRead<M> {
-    StateRead {
-        index,
-        ticket: Some(responder.ticket()),
-        run: Box::new(|machine, applied| {
-            if responder.is_awaited() {
-                // A panic in the caller's closure only fails this read.
-                let value = catch_unwind(AssertUnwindSafe(|| read(machine, applied)));
-                responder.send(value.map_err(|_| ReadError::Panicked));
-            }
-            None
-        }),
-    }
 }
 
 impl<M: RawStateMachine> Clone for Replica<M> {
