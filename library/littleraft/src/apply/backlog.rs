@@ -41,7 +41,7 @@ impl Backlog {
     }
 
     /// Records that a batch of entries ending with `entry` was written to the local log.
-    pub(crate) fn appended(&mut self, now: Now, entry: &Entry) {
+    pub(crate) fn record_append(&mut self, now: Now, entry: &Entry) {
         if now.wall.saturating_sub(entry.time) >= CATCH_UP_AGE {
             self.catch_up_end = entry.position.index;
         }
@@ -55,7 +55,7 @@ impl Backlog {
 
     /// Records that `entries` were applied, how many committed entries remain, and whether the
     /// applier has run out of work.
-    pub(crate) fn applied(&mut self, now: Now, entries: u64, remaining: u64, is_idle: bool) {
+    pub(crate) fn record_applied(&mut self, now: Now, entries: u64, remaining: u64, is_idle: bool) {
         self.window_entries += entries;
         let elapsed = now.monotonic.saturating_sub(self.window_start);
         if self.window_entries == 0 || (!is_idle && elapsed < WINDOW) {
@@ -80,7 +80,7 @@ impl Backlog {
     /// Entries that are not part of a catch-up are counted twice, as a safety margin. Sustained
     /// overload keeps the backlog at its limit, so without this margin requests would time out
     /// whenever the apply rate drops briefly.
-    pub(crate) fn wait(&self, applied: u64, last: u64) -> Duration {
+    pub(crate) fn estimate_wait(&self, applied: u64, last: u64) -> Duration {
         let all = last.saturating_sub(applied);
         let recent = last.saturating_sub(applied.max(self.catch_up_end));
         Duration::from_nanos(self.time_per_entry.saturating_mul(all + recent))

@@ -265,7 +265,7 @@ impl<M: RawStateMachine> Applier<M> {
         }
         self.commit_state().await?;
         for ((index, waiter), result) in self.waiters.drain(..results.len()).zip(results) {
-            waiter.end(index, result);
+            waiter.complete(index, result);
         }
 
         let free_bytes = self.report_progress(bytes);
@@ -273,9 +273,9 @@ impl<M: RawStateMachine> Applier<M> {
         let count = self.applied() - previous;
         match &mut self.checkpoints {
             Checkpoints::Syncs(policy) => {
-                policy.applied(&mut self.state, count, bytes, free_bytes)?
+                policy.record_applied(&mut self.state, count, bytes, free_bytes)?
             }
-            Checkpoints::Snapshots(policy) => policy.applied(count, bytes),
+            Checkpoints::Snapshots(policy) => policy.record_applied(count, bytes),
         }
         self.save_snapshot_if_due(free_bytes);
         Ok(())
@@ -291,8 +291,8 @@ impl<M: RawStateMachine> Applier<M> {
         self.commit_state().await?;
         self.installed = base.position.index;
         match &mut self.checkpoints {
-            Checkpoints::Syncs(policy) => policy.installed(base.position.index),
-            Checkpoints::Snapshots(policy) => policy.installed(base.position),
+            Checkpoints::Syncs(policy) => policy.record_install(base.position.index),
+            Checkpoints::Snapshots(policy) => policy.record_install(base.position),
         }
         self.report_progress(0);
         self.check_watches();
@@ -500,7 +500,7 @@ impl<M: RawStateMachine> Applier<M> {
             let queue = self.own_queue.clone();
             policy.save(&self.state, move |result| {
                 queue.send(ApplyWork::call(None, |applier| {
-                    applier.update_snapshot_policy(|policy| policy.saved(result));
+                    applier.update_snapshot_policy(|policy| policy.finish_save(result));
                 }));
             });
         }

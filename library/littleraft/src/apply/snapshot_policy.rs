@@ -62,12 +62,12 @@ impl SnapshotPolicy {
         }
     }
 
-    pub(super) fn applied(&mut self, entries: u64, bytes: usize) {
+    pub(super) fn record_applied(&mut self, entries: u64, bytes: usize) {
         self.new_entries += entries;
         self.new_bytes += bytes;
     }
 
-    pub(super) fn installed(&mut self, position: LogId) {
+    pub(super) fn record_install(&mut self, position: LogId) {
         self.new_entries = 0;
         self.new_bytes = 0;
         self.set_newest(position);
@@ -135,7 +135,7 @@ impl SnapshotPolicy {
         }
     }
 
-    pub(super) fn saved(&mut self, result: Result<LogId, StorageError>) {
+    pub(super) fn finish_save(&mut self, result: Result<LogId, StorageError>) {
         self.is_saving = false;
         match result {
             Ok(position) => {

@@ -56,14 +56,14 @@ impl SyncPolicy {
         policy
     }
 
-    pub(super) fn installed(&mut self, index: u64) {
+    pub(super) fn record_install(&mut self, index: u64) {
         self.new_entries = 0;
         self.new_bytes = 0;
         self.durable = index;
         self.received = Some(index);
     }
 
-    pub(super) fn applied<M: RawStateMachine>(
+    pub(super) fn record_applied<M: RawStateMachine>(
         &mut self,
         state: &mut Replicated<M>,
         entries: u64,

@@ -29,7 +29,7 @@ impl<R> Waiter<R> {
     ///
     /// Panics if the outcome is of a different kind, which means that the waiter was matched to the
     /// wrong entry.
-    pub(crate) fn end(self, index: u64, result: ProposalResult<R>) {
+    pub(crate) fn complete(self, index: u64, result: ProposalResult<R>) {
         match (self, result) {
             (waiter, Err(error)) => waiter.fail(error),
             (Self::Response(responder), Ok(Outcome::Response(response))) => {

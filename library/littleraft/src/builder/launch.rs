@@ -237,7 +237,7 @@ fn crash_handler<M: RawStateMachine>(env: &Env<M>) -> Box<dyn FnOnce()> {
     let signals = env.signals.clone();
     Box::new(move || {
         requests.close_limits();
-        status.stopped(StopReason::Requested);
+        status.record_stop(StopReason::Requested);
         signals.stopped.set(Ok(()));
         signals
             .started

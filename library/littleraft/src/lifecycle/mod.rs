@@ -53,7 +53,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
         let signals = self.env.signals.clone();
         // An error that `Builder::start` returns is not also logged.
         if signals.opened.is_set() {
-            status.stopped(stop_reason(&error));
+            status.record_stop(stop_reason(&error));
         }
         // Requests, the factory and a custom transport may panic when they are dropped.
         drop(contain_panic("drop", || self.env.requests.close(&status)));

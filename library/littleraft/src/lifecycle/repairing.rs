@@ -49,7 +49,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
                 let backoff = repairer
                     .check_rate(&file, host.unix_time())
                     .map_err(abandon)?;
-                self.env.status.member_stopped(corruption.stop_reason());
+                self.env.status.record_member_stop(corruption.stop_reason());
                 self.rejoin(file, backoff).await?
             }
         };

@@ -34,9 +34,9 @@ impl<M: RawStateMachine> Node<'_, M> {
                 self.set_disk_full(core, self.is_log_full, is_full);
                 core.step(Input::ApplyPaused(error.is_some() && !is_full));
             }
-            Report::StateDurable(index) => self.snapshots.compaction.state_durable(index),
-            Report::SnapshotSaved(index) => self.snapshots.compaction.saved(index),
-            Report::SnapshotVerified(index) => self.snapshots.compaction.verified(index),
+            Report::StateDurable(index) => self.snapshots.compaction.record_durable(index),
+            Report::SnapshotSaved(index) => self.snapshots.compaction.record_save(index),
+            Report::SnapshotVerified(index) => self.snapshots.compaction.record_verification(index),
             Report::ChunkHandled(from, base, reply) => {
                 if reply.outcome == SnapshotOutcome::Received {
                     core.events
@@ -56,11 +56,11 @@ impl<M: RawStateMachine> Node<'_, M> {
         let entries = applied.index.saturating_sub(self.applied.index);
         let remaining = core.raft.commit_index().saturating_sub(applied.index);
         self.backlog
-            .applied(core.now, entries, remaining, applied.index >= self.applying);
+            .record_applied(core.now, entries, remaining, applied.index >= self.applying);
         self.applied = applied;
         self.snapshots
             .compaction
-            .applied(applied.index, applied.bytes);
+            .record_applied(applied.index, applied.bytes);
         self.snapshots.compaction.free_bytes = applied.free_bytes;
         if let Some(report) = applied.digest_report {
             let command = DigestCommand::Report(core.raft.config().id.replica, report);
@@ -131,7 +131,8 @@ impl<M: RawStateMachine> Node<'_, M> {
         let applied = self.applied.index.max(raft.base().index);
         // This replica's own proposals may not be in its log yet.
         let last_own = self.applying + self.proposals.count() as u64;
-        self.backlog.wait(applied, raft.last().index.max(last_own))
+        self.backlog
+            .estimate_wait(applied, raft.last().index.max(last_own))
     }
 
     pub(super) fn next_timer(&self, core: &Core) -> Option<u64> {
@@ -163,18 +164,18 @@ impl<M: RawStateMachine> Node<'_, M> {
     pub(super) fn send_requests(&mut self, core: &mut Core) {
         let leadership = (core.raft.term(), core.raft.leader());
         if mem::replace(&mut self.leadership, leadership) != leadership {
-            self.leader_changed(core);
+            self.handle_leader_change(core);
         }
         self.peers.check_health(core);
         self.proposals.send(core);
         self.reads.send(core);
     }
 
-    /// Commands are not sent again yet, because the old leader may have replicated them. See
-    /// `Proposals::committed`.
-    fn leader_changed(&mut self, core: &mut Core) {
+    /// Resets the state that depends on the leader. Commands are not resent yet, because the old
+    /// leader may have replicated them. See `Proposals::handle_commit`.
+    fn handle_leader_change(&mut self, core: &mut Core) {
         self.leader_timers.restart(core);
-        self.peers.leader_changed(core);
+        self.peers.handle_leader_change(core);
         self.proposals.reset_backoff();
         self.queries.repeat(core);
     }

@@ -50,7 +50,7 @@ impl LeaderTimers {
     }
 
     /// Compares soon, because the member may have been restored from a copy of its data directory.
-    pub(super) fn member_returned(&mut self, core: &Core) {
+    pub(super) fn handle_member_return(&mut self, core: &Core) {
         self.has_member_returned = true;
         self.digest_at = self
             .digest_at

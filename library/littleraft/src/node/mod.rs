@@ -263,7 +263,7 @@ impl<M: RawStateMachine> Node<'_, M> {
     fn shut_down(mut self, reason: &StopReason) {
         self.env.host.observe(Observation::Stopping(reason));
         self.env.stop_marker.record(reason);
-        self.env.status.member_stopped(reason.clone());
+        self.env.status.record_member_stop(reason.clone());
         // Each part may panic in the application's code, if only when it drops a value.
         drop(contain_panic("send", || self.send_stop_notices()));
         drop(contain_panic("drop", || {

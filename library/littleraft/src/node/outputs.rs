@@ -25,13 +25,14 @@ impl<M: RawStateMachine> Node<'_, M> {
         self.peers.send_all(core, outputs.messages);
 
         for (number, rejection) in &outputs.rejected {
-            self.proposals.rejected(core.now, *number, rejection);
+            self.proposals
+                .handle_rejection(core.now, *number, rejection);
         }
         if let Some(write) = &outputs.write {
             write
                 .entries
                 .iter()
-                .for_each(|entry| self.proposals.appended(entry));
+                .for_each(|entry| self.proposals.handle_append(entry));
         }
         // The applier must have a snapshot before the log loses the entries that it replaces.
         if let Some(base) = outputs.install {
@@ -76,15 +77,17 @@ impl<M: RawStateMachine> Node<'_, M> {
     }
 
     fn install(&mut self, core: &Core, base: SnapshotMeta) {
-        self.proposals.covered_by_snapshot(base.position);
-        self.snapshots.compaction.installed(base.position.index);
+        self.proposals.handle_snapshot(base.position);
+        self.snapshots
+            .compaction
+            .record_install(base.position.index);
         self.advance_applying(core, base.position.index);
         self.applier.send(ApplyWork::Install(base.into()));
     }
 
     fn write(&mut self, core: &Core, write: Write, reply: Option<Box<Message>>) {
         if let Some(last) = write.entries.last() {
-            self.backlog.appended(core.now, last);
+            self.backlog.record_append(core.now, last);
         }
         let acknowledgement = reply.and_then(|reply| Some((self.peers.route(reply.to)?, reply)));
         self.log.send(LogWork {
@@ -99,7 +102,7 @@ impl<M: RawStateMachine> Node<'_, M> {
         assert!(last > self.applying, "entry {last} was applied twice");
         self.advance_applying(core, last);
         let last = LogId::new(last, core.raft.term_at(last).unwrap_or(0));
-        let waiters = self.proposals.committed(last, &core.raft);
+        let waiters = self.proposals.handle_commit(last, &core.raft);
         self.applier.send(ApplyWork::Entries(batch, waiters));
     }
 
@@ -133,7 +136,7 @@ impl<M: RawStateMachine> Node<'_, M> {
         for event in mem::take(&mut core.events) {
             match (&event, &self.member_file_updates) {
                 (Event::Raft(RaftEvent::FollowerMatched(_)), _) => {
-                    self.leader_timers.member_returned(core)
+                    self.leader_timers.handle_member_return(core)
                 }
                 // The new membership may also complete a repair.
                 (Event::Members(_), Some(member_file)) => member_file.send(()),
@@ -147,7 +150,7 @@ impl<M: RawStateMachine> Node<'_, M> {
     fn complete_requests(&mut self, core: &Core, answers: Vec<(u64, Option<Bytes>)>) {
         self.proposals.deliver_failures();
         for (number, answer) in answers {
-            self.queries.answered(number, answer);
+            self.queries.handle_answer(number, answer);
         }
         self.env.requests.adapt_timeout(&core.raft);
         if self

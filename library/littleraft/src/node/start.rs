@@ -138,7 +138,7 @@ impl<'a, M: RawStateMachine> Node<'a, M> {
         self.core.read(|core| {
             self.env
                 .status
-                .member_started(&core.raft, core.time_ahead(), repair)
+                .record_member_start(&core.raft, core.time_ahead(), repair)
         });
         if let Some(file) = member_file {
             let (sender, requests) = channel();

@@ -84,9 +84,9 @@ impl Peers {
         self.addresses.route(id).cloned()
     }
 
-    pub(crate) fn leader_changed(&mut self, core: &mut Core) {
+    pub(crate) fn handle_leader_change(&mut self, core: &mut Core) {
         self.rejected.take_if(|_| core.raft.leader().is_some());
-        self.health.leader_changed(core.now, &mut core.raft);
+        self.health.handle_leader_change(core.now, &mut core.raft);
     }
 
     /// Evaluates the previous round of pings, just before the next one.
@@ -192,7 +192,7 @@ impl Peers {
                 settings_hash: raft.membership().settings_hash,
                 address_hashes: address_hashes.clone(),
                 sent: now,
-                round_trip: self.health.links.ping_sent(now, to),
+                round_trip: self.health.links.record_ping(now, to),
                 latency: self.health.reported_latency,
                 ..ping
             };

@@ -86,7 +86,7 @@ pub(crate) struct Digests {
 
 impl Digests {
     /// Records that an entry other than a digest command was applied.
-    pub(crate) fn state_changed(&mut self) {
+    pub(crate) fn record_state_change(&mut self) {
         self.attempts_left = ATTEMPTS;
     }
 
@@ -96,7 +96,7 @@ impl Digests {
     }
 
     /// Records this replica's digest, which starts a new comparison.
-    pub(crate) fn take(&mut self, ours: DigestReport) {
+    pub(crate) fn start_comparison(&mut self, ours: DigestReport) {
         self.forget();
         self.attempts_left = self.attempts_left.saturating_sub(1);
         self.ours = Some(ours);
@@ -110,7 +110,7 @@ impl Digests {
 
     /// Records a replica's report. Returns `true` if a majority of `voters` agrees on a digest that
     /// differs from this replica's.
-    pub(crate) fn has_diverged(
+    pub(crate) fn record_report(
         &mut self,
         by: ReplicaId,
         theirs: DigestReport,
@@ -167,26 +167,26 @@ mod tests {
     fn only_replica_that_differs_from_majority_stops() {
         let three = voters(3);
         let mut digests = Digests::default();
-        digests.take(report(7, 1));
-        assert!(!digests.has_diverged(ReplicaId(1), report(7, 1), &three));
+        digests.start_comparison(report(7, 1));
+        assert!(!digests.record_report(ReplicaId(1), report(7, 1), &three));
         assert!(
-            !digests.has_diverged(ReplicaId(2), report(7, 9), &three),
+            !digests.record_report(ReplicaId(2), report(7, 9), &three),
             "a tie is not a divergence"
         );
         assert_eq!(digests.last_match, 0);
-        assert!(!digests.has_diverged(ReplicaId(3), report(7, 1), &three));
+        assert!(!digests.record_report(ReplicaId(3), report(7, 1), &three));
         assert_eq!(digests.last_match, 7);
-        digests.take(report(9, 1));
-        assert!(!digests.has_diverged(ReplicaId(2), report(9, 2), &three));
-        assert!(digests.has_diverged(ReplicaId(3), report(9, 2), &three));
+        digests.start_comparison(report(9, 1));
+        assert!(!digests.record_report(ReplicaId(2), report(9, 2), &three));
+        assert!(digests.record_report(ReplicaId(3), report(9, 2), &three));
     }
 
     #[test]
     fn third_digest_does_not_hide_the_majority() {
         let mut digests = Digests::default();
-        digests.take(report(7, 1));
+        digests.start_comparison(report(7, 1));
         for (by, digest) in [(2, 8), (3, 8), (4, 8), (5, 9)] {
-            digests.has_diverged(ReplicaId(by), report(7, digest), &voters(5));
+            digests.record_report(ReplicaId(by), report(7, digest), &voters(5));
         }
         assert!(digests.last_mismatch.unwrap().is_outvoted);
     }
@@ -196,15 +196,15 @@ mod tests {
         let three = voters(3);
         let mut digests = Digests::default();
         assert!(
-            !digests.has_diverged(ReplicaId(2), report(7, 1), &three),
+            !digests.record_report(ReplicaId(2), report(7, 1), &three),
             "this replica has no digest yet"
         );
-        digests.take(report(8, 1));
+        digests.start_comparison(report(8, 1));
         for by in [2, 3] {
-            let late = digests.has_diverged(ReplicaId(by), report(7, 2), &three);
+            let late = digests.record_report(ReplicaId(by), report(7, 2), &three);
             assert!(!late, "reports for another index should be ignored");
         }
-        assert!(!digests.has_diverged(ReplicaId(1), report(8, 1), &three));
+        assert!(!digests.record_report(ReplicaId(1), report(8, 1), &three));
         assert_eq!(digests.last_match, 0, "one report is not a majority");
     }
 
@@ -213,18 +213,18 @@ mod tests {
         let three = voters(3);
         let mut digests = Digests::default();
         assert!(!digests.is_comparison_due(), "nothing was applied");
-        digests.state_changed();
-        digests.take(report(7, 1));
-        digests.has_diverged(ReplicaId(1), report(7, 1), &three);
+        digests.record_state_change();
+        digests.start_comparison(report(7, 1));
+        digests.record_report(ReplicaId(1), report(7, 1), &three);
         assert!(digests.is_comparison_due(), "the others' reports are lost");
-        digests.has_diverged(ReplicaId(2), report(7, 1), &three);
+        digests.record_report(ReplicaId(2), report(7, 1), &three);
         assert!(!digests.is_comparison_due(), "two of three agree");
 
-        digests.state_changed();
-        digests.take(report(9, 1));
-        digests.state_changed();
+        digests.record_state_change();
+        digests.start_comparison(report(9, 1));
+        digests.record_state_change();
         for by in [1, 2, 3] {
-            digests.has_diverged(ReplicaId(by), report(9, 1), &three);
+            digests.record_report(ReplicaId(by), report(9, 1), &three);
         }
         assert!(
             digests.is_comparison_due(),
@@ -233,7 +233,7 @@ mod tests {
 
         let attempts = (10..).take_while(|index| {
             let is_due = digests.is_comparison_due();
-            digests.take(report(*index, 1));
+            digests.start_comparison(report(*index, 1));
             is_due
         });
         assert_eq!(

@@ -264,7 +264,7 @@ impl<M: RawStateMachine> Replicated<M> {
         }
         self.has_uncommitted = true;
         if entry.kind != EntryKind::Digest {
-            self.digests.state_changed();
+            self.digests.record_state_change();
         }
         let outcome = match entry.kind {
             EntryKind::Noop => None,
@@ -348,14 +348,14 @@ impl<M: RawStateMachine> Replicated<M> {
                 let digest = contain_panic("digest", digest).ok().flatten();
                 self.digest_report = digest.map(|digest| DigestReport { index, digest });
                 match self.digest_report {
-                    Some(report) => self.digests.take(report),
+                    Some(report) => self.digests.start_comparison(report),
                     None => self.digests.forget(),
                 }
                 Ok(())
             }
             DigestCommand::Report(by, report) => {
                 let voters = &self.at.membership;
-                if self.digests.has_diverged(by, report, voters) && self.stop_on_divergence {
+                if self.digests.record_report(by, report, voters) && self.stop_on_divergence {
                     Err(StopReason::Diverged {
                         index: report.index,
                     })

@@ -29,7 +29,7 @@ impl BatchTimer {
 
     /// Records that the previous batch is durable on the leader. The followers get as much time
     /// again to acknowledge it.
-    pub(super) fn synced(&mut self, now: u64) {
+    pub(super) fn record_sync(&mut self, now: u64) {
         self.deadline = self.deadline.min(now + (now - self.started_at));
     }
 
@@ -60,8 +60,8 @@ mod tests {
     #[test]
     fn slow_network_delays_proposals_by_at_most_two_syncs() {
         let mut batch = started_at(1000);
-        batch.synced(1100);
-        batch.synced(1150);
+        batch.record_sync(1100);
+        batch.record_sync(1150);
         assert_eq!(batch.open_until(1150, 1), Some(1200));
     }
 

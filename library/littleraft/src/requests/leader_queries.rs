@@ -61,7 +61,7 @@ impl LeaderQueries {
         (!self.sent.is_empty()).then_some(self.repeat_at)
     }
 
-    pub(crate) fn answered(&mut self, number: u64, answer: Option<Bytes>) {
+    pub(crate) fn handle_answer(&mut self, number: u64, answer: Option<Bytes>) {
         if let Some((_, responder)) = self.sent.remove(&number) {
             responder.send(answer.ok_or(ReadError::Panicked));
         }

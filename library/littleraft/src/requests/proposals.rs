@@ -125,7 +125,7 @@ impl<R: Send + 'static> Proposals<R> {
     /// Sends the commands that are due to the leader.
     pub(crate) fn send(&mut self, core: &mut Core) {
         if core.raft.durable_index() >= core.raft.last().index {
-            self.batch.synced(core.now.monotonic);
+            self.batch.record_sync(core.now.monotonic);
         }
         if self.batch_deadline(core).is_some() {
             return;
@@ -204,7 +204,7 @@ impl<R: Send + 'static> Proposals<R> {
 
     /// If the newly appended `entry` belongs to a pending attempt, records the entry's index in
     /// that attempt.
-    pub(crate) fn appended(&mut self, entry: &Entry) {
+    pub(crate) fn handle_append(&mut self, entry: &Entry) {
         let at = self
             .sent
             .binary_search_by_key(&entry.proposal, |attempt| attempt.number);
@@ -221,7 +221,7 @@ impl<R: Send + 'static> Proposals<R> {
 
     /// Records that the entries up to `last` are committed, and returns their waiters for the
     /// applier.
-    pub(crate) fn committed(&mut self, last: LogId, raft: &Raft) -> Waiters<R> {
+    pub(crate) fn handle_commit(&mut self, last: LogId, raft: &Raft) -> Waiters<R> {
         let mut waiting = Waiters::new();
         // Check the term as well as the index, because another leader may have replaced the
         // attempt's entry with a different entry.
@@ -248,7 +248,7 @@ impl<R: Send + 'static> Proposals<R> {
 
     /// Handles the rejection of the proposal with this number. Neither that proposal nor any
     /// proposal sent after it will be appended.
-    pub(crate) fn rejected(&mut self, now: Now, number: u64, rejection: &Rejection) {
+    pub(crate) fn handle_rejection(&mut self, now: Now, number: u64, rejection: &Rejection) {
         let last_safe = match *rejection {
             Rejection::Gap(last_appended) => last_appended,
             Rejection::PrefixInUse => {
@@ -286,7 +286,7 @@ impl<R: Send + 'static> Proposals<R> {
     /// Handles a snapshot that replaces the entries up to `last`. The snapshot does not indicate
     /// which attempts were among those entries, so the outcome of any attempt that it may cover is
     /// unknown.
-    pub(crate) fn covered_by_snapshot(&mut self, last: LogId) {
+    pub(crate) fn handle_snapshot(&mut self, last: LogId) {
         if last.term >= self.term {
             let first_after = self.sent.iter().position(|attempt| {
                 attempt.index > Some(last.index) || attempt.committed >= last.index
@@ -302,7 +302,7 @@ impl<R: Send + 'static> Proposals<R> {
     }
 
     /// Resets the backoff and the window, which only applied to the previous leader. Its attempts
-    /// are only repeated once the new leader has [committed](Self::committed) an entry.
+    /// are only repeated once the new leader has [committed](Self::handle_commit) an entry.
     pub(crate) fn reset_backoff(&mut self) {
         self.retry_at = 0;
         self.window = usize::MAX;

@@ -70,12 +70,12 @@ impl Compaction {
         // for all entries.
         let newest: usize = restored.tail.iter().map(Entry::bytes).sum();
         let average = newest / restored.tail.len().max(1);
-        (base + 1..=applied).for_each(|index| compaction.applied(index, average));
+        (base + 1..=applied).for_each(|index| compaction.record_applied(index, average));
         compaction
     }
 
     /// Records that `bytes` of entries were applied, up to `index`.
-    pub(crate) fn applied(&mut self, index: u64, bytes: usize) {
+    pub(crate) fn record_applied(&mut self, index: u64, bytes: usize) {
         self.bytes += bytes as u64;
         if self.bytes >= self.next_sample {
             self.samples.push_back(Sample {
@@ -88,7 +88,7 @@ impl Compaction {
 
     /// Records the durable index of a durable state machine. The state machine no longer needs the
     /// entries up to that index.
-    pub(crate) fn state_durable(&mut self, index: u64) {
+    pub(crate) fn record_durable(&mut self, index: u64) {
         self.compactable = self.compactable.max(self.tail_start(index).min(index));
     }
 
@@ -101,7 +101,7 @@ impl Compaction {
     }
 
     /// Records a local snapshot at `index`.
-    pub(crate) fn saved(&mut self, index: u64) {
+    pub(crate) fn record_save(&mut self, index: u64) {
         self.record_snapshot(index);
         // Compact only up to the older snapshot, so that the replica can fall back to it if the
         // newer snapshot is corrupt.
@@ -115,12 +115,12 @@ impl Compaction {
     }
 
     /// Releases all entries up to the verified snapshot at `index`, because space is low.
-    pub(crate) fn verified(&mut self, index: u64) {
+    pub(crate) fn record_verification(&mut self, index: u64) {
         self.compactable = self.compactable.max(index);
     }
 
     /// Records that the log was reset by a received snapshot at `index`.
-    pub(crate) fn installed(&mut self, index: u64) {
+    pub(crate) fn record_install(&mut self, index: u64) {
         self.record_snapshot(index);
         self.compact_to(self.compacted.max(index));
     }
@@ -131,7 +131,10 @@ impl Compaction {
     /// Entries that a follower needs to catch up are retained, up to a size limit. Otherwise, the
     /// log could be compacted again during each snapshot transfer, and the follower would need one
     /// snapshot after another.
-    pub(crate) fn due(&mut self, followers: impl Iterator<Item = ActiveFollower>) -> Option<u64> {
+    pub(crate) fn take_due(
+        &mut self,
+        followers: impl Iterator<Item = ActiveFollower>,
+    ) -> Option<u64> {
         let needed = followers.map(|follower| {
             let floor = self.sample_before(self.max_retained_bytes(follower));
             follower.match_index.max(floor)
@@ -227,9 +230,9 @@ mod tests {
         follower: Option<ActiveFollower>,
     ) -> u64 {
         for index in entries {
-            compaction.applied(index, bytes);
-            compaction.state_durable(index);
-            compaction.due(follower.into_iter());
+            compaction.record_applied(index, bytes);
+            compaction.record_durable(index);
+            compaction.take_due(follower.into_iter());
         }
         compaction.compacted
     }

@@ -160,7 +160,7 @@ impl<M: RawStateMachine> Snapshots<M> {
                 }
             })
         });
-        if let Some(index) = self.compaction.due(followers) {
+        if let Some(index) = self.compaction.take_due(followers) {
             core.step(Input::Compact(index));
         }
     }

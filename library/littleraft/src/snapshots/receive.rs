@@ -106,7 +106,7 @@ impl SnapshotReceiver {
         chunk: &InstallSnapshot,
     ) -> io::Result<SnapshotOutcome> {
         let name = match chunk.content {
-            Content::Streamed(number) => format!("{:x}-{number:x}", from.directory_id),
+            Content::Streamed(stream_id) => format!("{:x}-{stream_id:x}", from.directory_id),
             Content::File { length, checksum } => format!("{length:x}-{checksum:x}-kept"),
         };
         let mut partial =

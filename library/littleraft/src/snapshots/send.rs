@@ -69,7 +69,7 @@ enum TransferOutcome {
 enum TransferEvent {
     Reply(Option<InstallSnapshotReply>),
     Chunk(io::Result<InstallSnapshot>),
-    /// The message with this number has had no reply for an election timeout.
+    /// The message with this `rpc_id` has had no reply for an election timeout.
     Silence(u64),
 }
 
@@ -88,7 +88,11 @@ impl<M: RawStateMachine> SnapshotSender<M> {
                     .emit(&Event::SendingSnapshot(to.replica, position));
                 or(
                     self.transfer(to, source, &mut replies),
-                    or(self.caught_up(to, position), self.obsolete(to, position)).map(Ok),
+                    or(
+                        self.until_caught_up(to, position),
+                        self.until_obsolete(to, position),
+                    )
+                    .map(Ok),
                 )
                 .await
             };
@@ -121,7 +125,7 @@ impl<M: RawStateMachine> SnapshotSender<M> {
         index_min: u64,
         except: Option<LogId>,
     ) -> io::Result<Source> {
-        let number = self.core.update(|core| core.numbers.take());
+        let stream_id = self.core.update(|core| core.numbers.take());
         let files = self.files.clone();
         let workers = self.workers.clone();
         let chunk_bytes = self.chunk_bytes;
@@ -145,7 +149,13 @@ impl<M: RawStateMachine> SnapshotSender<M> {
                     .status
                     .set_snapshot_error(view.is_err().then(|| text.into()));
             }
-            Source::from_view(view?, applier.state.base(), number, chunk_bytes, &workers)
+            Source::from_view(
+                view?,
+                applier.state.base(),
+                stream_id,
+                chunk_bytes,
+                &workers,
+            )
         };
         let (sender, source) = oneshot::channel();
         self.applier.send(ApplyWork::call(None, move |applier| {
@@ -162,8 +172,8 @@ impl<M: RawStateMachine> SnapshotSender<M> {
         replies: &mut Replies,
     ) -> io::Result<TransferOutcome> {
         let host = &self.core.host;
-        let number = self.core.update(|core| core.numbers.take());
-        let mut window = Window::new(number, host.monotonic());
+        let rpc_id = self.core.update(|core| core.numbers.take());
+        let mut window = Window::new(rpc_id, host.monotonic());
         // The first probe is due at once, and its reply has the offset at which to resume.
         let mut probe_at = 0;
         let mut chunk_at = 0;
@@ -175,35 +185,33 @@ impl<M: RawStateMachine> SnapshotSender<M> {
             let silence = self
                 .when_due(to, probe_at, window.last_in_flight())
                 .map(TransferEvent::Silence);
-            let message =
-                match or(replies.next().map(TransferEvent::Reply), or(chunk, silence)).await {
-                    TransferEvent::Reply(None) => return Ok(TransferOutcome::Removed),
-                    TransferEvent::Reply(Some(reply)) if !window.awaits(reply.rpc_id) => continue,
-                    TransferEvent::Reply(Some(reply)) => match reply.outcome {
-                        SnapshotOutcome::Received => return Ok(TransferOutcome::Received),
-                        SnapshotOutcome::Rejected => return Ok(TransferOutcome::Rejected),
-                        SnapshotOutcome::NextOffset(offset) => {
-                            window.stored(host.monotonic(), reply.rpc_id, offset);
-                            source.release_before(offset);
-                            continue;
-                        }
-                    },
-                    TransferEvent::Chunk(chunk) => {
-                        let number = self.core.update(|core| core.numbers.take());
-                        let chunk = InstallSnapshot {
-                            rpc_id: number,
-                            ..chunk?
-                        };
-                        window.sent(host.monotonic(), &chunk);
-                        chunk_at = self.reserve_bandwidth(chunk.data.len());
-                        chunk
+            let message = match or(replies.next().map(TransferEvent::Reply), or(chunk, silence))
+                .await
+            {
+                TransferEvent::Reply(None) => return Ok(TransferOutcome::Removed),
+                TransferEvent::Reply(Some(reply)) if !window.is_awaiting(reply.rpc_id) => continue,
+                TransferEvent::Reply(Some(reply)) => match reply.outcome {
+                    SnapshotOutcome::Received => return Ok(TransferOutcome::Received),
+                    SnapshotOutcome::Rejected => return Ok(TransferOutcome::Rejected),
+                    SnapshotOutcome::NextOffset(offset) => {
+                        window.handle_reply(host.monotonic(), reply.rpc_id, offset);
+                        source.release_before(offset);
+                        continue;
                     }
-                    // The probe reuses the number, so that only one of the two replies counts.
-                    TransferEvent::Silence(number) => InstallSnapshot {
-                        rpc_id: number,
-                        ..source.probe.clone()
-                    },
-                };
+                },
+                TransferEvent::Chunk(chunk) => {
+                    let rpc_id = self.core.update(|core| core.numbers.take());
+                    let chunk = InstallSnapshot { rpc_id, ..chunk? };
+                    window.record_chunk(host.monotonic(), &chunk);
+                    chunk_at = self.reserve_bandwidth(chunk.data.len());
+                    chunk
+                }
+                // The probe reuses the `rpc_id`, so that only one of the two replies counts.
+                TransferEvent::Silence(rpc_id) => InstallSnapshot {
+                    rpc_id,
+                    ..source.probe.clone()
+                },
+            };
             self.send(to, message);
             probe_at = host.after(self.core.election_timeout());
         }
@@ -236,7 +244,7 @@ impl<M: RawStateMachine> SnapshotSender<M> {
     }
 
     /// Waits until the follower's log reaches `position`, because the last reply may be lost.
-    async fn caught_up(&self, to: MemberId, position: LogId) -> TransferOutcome {
+    async fn until_caught_up(&self, to: MemberId, position: LogId) -> TransferOutcome {
         let is_caught_up = |follower: &Follower| {
             follower.id == to
                 && follower.needs_snapshot.is_none()
@@ -250,7 +258,7 @@ impl<M: RawStateMachine> SnapshotSender<M> {
 
     /// Waits until the entries after `position` have been compacted, or the follower has stayed
     /// away.
-    async fn obsolete(&self, to: MemberId, position: LogId) -> TransferOutcome {
+    async fn until_obsolete(&self, to: MemberId, position: LogId) -> TransferOutcome {
         loop {
             let needed = self.core.until(|core| needed_index(core, to));
             match self.core.host.timeout(RESUME_TIMEOUT, needed).await {

@@ -68,18 +68,18 @@ impl Source {
         )
     }
 
-    /// `number` must be unique among this replica's snapshots.
+    /// `stream_id` must be unique among this replica's snapshots.
     pub(super) fn from_view(
         view: impl Snapshot,
         base: SnapshotMeta,
-        number: u64,
+        stream_id: u64,
         chunk_bytes: usize,
         workers: &Workers,
     ) -> io::Result<Self> {
         let mut view = workers.cancellation.wrap(view);
         Self::start(
             base,
-            Content::Streamed(number),
+            Content::Streamed(stream_id),
             chunk_bytes,
             workers,
             move |out| view.write_to(out),

@@ -21,17 +21,17 @@ pub(super) struct Window {
 }
 
 struct InFlight {
-    number: u64,
+    rpc_id: u64,
     sent_at: u64,
     /// The offset that the reply to a chunk reports, unless a chunk was lost.
     end: Option<u64>,
 }
 
 impl Window {
-    /// Creates a window that waits for the reply to the probe with this number.
-    pub(super) fn new(number: u64, now: u64) -> Self {
+    /// Creates a window that waits for the reply to the probe with this `rpc_id`.
+    pub(super) fn new(rpc_id: u64, now: u64) -> Self {
         let probe = InFlight {
-            number,
+            rpc_id,
             sent_at: now,
             end: None,
         };
@@ -49,29 +49,30 @@ impl Window {
             .filter(|_| self.in_flight.len() < self.size)
     }
 
+    /// Returns the `rpc_id` of the newest unanswered message.
     pub(super) fn last_in_flight(&self) -> Option<u64> {
-        Some(self.in_flight.back()?.number)
+        Some(self.in_flight.back()?.rpc_id)
     }
 
-    /// Returns `false` for the number of a late or duplicate reply.
-    pub(super) fn awaits(&self, number: u64) -> bool {
+    /// Returns whether a reply with this `rpc_id` is expected, rather than late or a duplicate.
+    pub(super) fn is_awaiting(&self, rpc_id: u64) -> bool {
         self.in_flight
             .iter()
-            .any(|message| message.number == number)
+            .any(|message| message.rpc_id == rpc_id)
     }
 
-    pub(super) fn sent(&mut self, now: u64, chunk: &InstallSnapshot) {
+    pub(super) fn record_chunk(&mut self, now: u64, chunk: &InstallSnapshot) {
         self.next_offset = (!chunk.done).then(|| chunk.end());
         self.in_flight.push_back(InFlight {
-            number: chunk.rpc_id,
+            rpc_id: chunk.rpc_id,
             sent_at: now,
             end: Some(chunk.end()),
         });
     }
 
     /// Handles the awaited reply that the follower has stored all bytes before `offset`.
-    pub(super) fn stored(&mut self, now: u64, number: u64, offset: u64) {
-        self.in_flight.retain(|message| message.number >= number);
+    pub(super) fn handle_reply(&mut self, now: u64, rpc_id: u64, offset: u64) {
+        self.in_flight.retain(|message| message.rpc_id >= rpc_id);
         let message = self.in_flight.pop_front().expect("reply should be awaited");
         let round_trip = now - message.sent_at;
         self.round_trip_min = self.round_trip_min.min(round_trip);

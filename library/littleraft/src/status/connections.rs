@@ -22,7 +22,7 @@ struct Peer {
 
 impl Connections {
     /// Records a failure, and returns whether to report it.
-    pub(super) fn failed(&mut self, now: Duration, id: ReplicaId, error: Arc<str>) -> bool {
+    pub(super) fn record_failure(&mut self, now: Duration, id: ReplicaId, error: Arc<str>) -> bool {
         let peer = self.0.entry(id).or_default();
         peer.error = Some(error);
         let is_due = peer
@@ -36,7 +36,7 @@ impl Connections {
     }
 
     /// Records a new connection, and returns whether to report it.
-    pub(super) fn connected(&mut self, id: ReplicaId) -> bool {
+    pub(super) fn record_connection(&mut self, id: ReplicaId) -> bool {
         self.0.get_mut(&id).is_some_and(|peer| {
             peer.error = None;
             std::mem::take(&mut peer.is_reported)
@@ -61,9 +61,12 @@ mod tests {
         let members = [Member::voter(2, "b")];
         for (seconds, is_reported) in [(0, true), (1, false), (59, false), (60, true)] {
             let now = start + Duration::from_secs(seconds);
-            assert_eq!(connections.failed(now, id, "reset".into()), is_reported);
+            assert_eq!(
+                connections.record_failure(now, id, "reset".into()),
+                is_reported
+            );
             assert_eq!(&*connections.errors(&members)[&id], "reset");
-            assert_eq!(connections.connected(id), is_reported);
+            assert_eq!(connections.record_connection(id), is_reported);
             assert!(connections.errors(&members).is_empty());
         }
     }

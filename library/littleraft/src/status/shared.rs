@@ -80,7 +80,7 @@ impl SharedStatus {
     }
 
     /// Publishes the status of a member that starts. The waiters are kept, and the revision rises.
-    pub(crate) fn member_started(&self, raft: &Raft, time_ahead: u64, repair: Option<Repair>) {
+    pub(crate) fn record_member_start(&self, raft: &Raft, time_ahead: u64, repair: Option<Repair>) {
         let config = raft.config();
         self.change(|inner| {
             inner.phase = Phase::Running;
@@ -291,9 +291,9 @@ impl SharedStatus {
                 let mut inner = self.lock();
                 let now = inner.uptime();
                 inner.status.members.iter().any(|member| member.id == *id)
-                    && inner.connections.failed(now, *id, error.clone())
+                    && inner.connections.record_failure(now, *id, error.clone())
             }
-            Event::Reconnected(id) => self.lock().connections.connected(*id),
+            Event::Reconnected(id) => self.lock().connections.record_connection(*id),
             _ => true,
         }
     }
@@ -305,7 +305,7 @@ impl SharedStatus {
 
     /// Publishes why the member stops. A repair follows if the reason is corruption. Only the first
     /// call for each run has an effect.
-    pub(crate) fn member_stopped(&self, reason: StopReason) {
+    pub(crate) fn record_member_stop(&self, reason: StopReason) {
         let corruption = Corruption::of(&reason).filter(|_| self.is_self_healing);
         let now = from_unix_nanos(self.lock().host.now().wall);
         let phase = match corruption {
@@ -316,7 +316,7 @@ impl SharedStatus {
     }
 
     /// Publishes the final stop reason, even during a repair, unless there already is one.
-    pub(crate) fn stopped(&self, reason: StopReason) {
+    pub(crate) fn record_stop(&self, reason: StopReason) {
         self.enter(Phase::Stopped(reason), |old| {
             !matches!(old, Phase::Stopped(_))
         });
@@ -545,7 +545,7 @@ mod tests {
         }
         shared.evaluate_conditions();
         assert_eq!(shared.lock().conditions.len(), 1);
-        shared.stopped(StopReason::Requested);
+        shared.record_stop(StopReason::Requested);
         assert!(waiting.wait().is_ok());
     }
 }

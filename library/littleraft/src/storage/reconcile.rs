@@ -30,7 +30,7 @@ pub(crate) fn reconcile<M: RawStateMachine>(
         return Ok((restored.base.clone(), Sessions::default()));
     }
     let own = persisted_meta(machine, &restored.base)?;
-    let (at, sessions) = if snapshot_needed(machine, &own.0, storage) {
+    let (at, sessions) = if needs_snapshot(machine, &own.0, storage) {
         restore_newest(machine, storage)?.unwrap_or(own)
     } else if has_unreplicated_data(machine)? && M::Kind::applied_index(machine) <= Some(0) {
         return Err(StartError::ExistingState);
@@ -168,7 +168,9 @@ pub fn persisted_meta<M: RawStateMachine>(
     }
 }
 
-fn snapshot_needed<M: RawStateMachine>(machine: &M, own: &SnapshotMeta, storage: &Storage) -> bool {
+/// Returns whether the newest snapshot must replace the state machine's `own` state. A durable
+/// state machine replays the log instead if that connects its state to the snapshot.
+fn needs_snapshot<M: RawStateMachine>(machine: &M, own: &SnapshotMeta, storage: &Storage) -> bool {
     let Some(newest) = storage.snapshot.as_ref() else {
         return false;
     };

@@ -97,7 +97,7 @@ fn read_after_a_pending_snapshot_fails_at_shutdown() {
     let before = read(&queue, |_, applied| applied);
     install(&env, &queue, snapshot_at(9, 1));
     let after = read(&queue, |_, applied| applied);
-    env.workers.status.stopped(StopReason::Requested);
+    env.workers.status.record_stop(StopReason::Requested);
     env.workers.cancellation.cancel();
     env.tasks.run();
     assert_eq!(outcome(before), Ok(0));

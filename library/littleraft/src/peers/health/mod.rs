@@ -77,7 +77,7 @@ impl Health {
         self.apply.observe(now, raft.last_applied(), applicable);
     }
 
-    pub(crate) fn leader_changed(&mut self, now: Now, raft: &mut Raft) {
+    pub(crate) fn handle_leader_change(&mut self, now: Now, raft: &mut Raft) {
         self.no_transfer_before = now.monotonic + TRANSFER_INTERVAL;
         self.limit_timeout(now, raft);
     }

@@ -18,9 +18,9 @@ struct Leader {
     cluster: Cluster,
     node: usize,
     follower: usize,
-    /// The last snapshot message, and its number.
+    /// The last snapshot message, and its `rpc_id`.
     last: Option<InstallSnapshot>,
-    number: u64,
+    rpc_id: u64,
 }
 
 impl Leader {
@@ -43,7 +43,7 @@ impl Leader {
             node,
             follower,
             last: None,
-            number: 0,
+            rpc_id: 0,
         };
         assert_eq!(leader.reconnect(), "open file, probe");
         leader
@@ -80,7 +80,7 @@ impl Leader {
                 } else {
                     format!("chunk at {}", chunk.offset)
                 });
-                self.number = chunk.rpc_id;
+                self.rpc_id = chunk.rpc_id;
                 self.last = Some(*chunk);
             }
         }
@@ -102,16 +102,13 @@ impl Leader {
 
     /// Delivers the follower's reply to the last message.
     fn reply(&mut self, outcome: SnapshotOutcome) -> String {
-        self.reply_to(self.number, outcome)
+        self.reply_to(self.rpc_id, outcome)
     }
 
-    fn reply_to(&mut self, number: u64, outcome: SnapshotOutcome) -> String {
+    fn reply_to(&mut self, rpc_id: u64, outcome: SnapshotOutcome) -> String {
         let status = self.node().status();
         let [from, to] = [self.follower, self.node].map(|node| status.members[node].member_id());
-        let body = Body::InstallSnapshotReply(InstallSnapshotReply {
-            rpc_id: number,
-            outcome,
-        });
+        let body = Body::InstallSnapshotReply(InstallSnapshotReply { rpc_id, outcome });
         let process = self.cluster.nodes[self.follower]
             .tasks
             .host
@@ -133,14 +130,14 @@ impl Leader {
 #[test]
 fn duplicate_replies_are_ignored() {
     let mut leader = Leader::sending();
-    let probe = leader.number;
+    let probe = leader.rpc_id;
     assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
     assert_eq!(
         leader.reply_to(probe, NextOffset(0)),
         "",
         "a duplicate reply should be ignored"
     );
-    let first = leader.number;
+    let first = leader.rpc_id;
     assert_eq!(leader.reply(NextOffset(4)), "chunk at 4");
     assert_eq!(leader.reply_to(first, NextOffset(4)), "");
     assert_eq!(leader.reply(Received), "");
@@ -150,7 +147,7 @@ fn duplicate_replies_are_ignored() {
 #[test]
 fn late_reply_of_an_earlier_snapshot() {
     let mut leader = Leader::sending();
-    let earlier = leader.number;
+    let earlier = leader.rpc_id;
     leader.reply(Received);
     assert_eq!(leader.run_after(ELECTION), "open file, probe");
     assert_eq!(leader.reply_to(earlier, Received), "");
@@ -180,7 +177,7 @@ fn slow_link_gets_each_chunk_once() {
     for _ in 0..20 {
         assert_eq!(leader.run_after(ELECTION), "probe");
     }
-    let first = leader.number;
+    let first = leader.rpc_id;
     assert_eq!(leader.reply(NextOffset(4)), "chunk at 4");
     for _ in 0..20 {
         assert_eq!(
@@ -277,7 +274,7 @@ fn unreadable_snapshot_is_retried_after_backoff() {
 #[test]
 fn transfer_of_outdated_snapshot_is_abandoned() {
     let mut leader = Leader::sending_with(|settings| settings.config.catch_up_bytes = 1);
-    let outdated = leader.number;
+    let outdated = leader.rpc_id;
     leader.cluster.write_and_snapshot(leader.node);
     let newest = leader.cluster.write_and_snapshot(leader.node);
     assert_eq!(leader.reply_to(outdated, NextOffset(0)), "open file, probe");
