@@ -45,7 +45,7 @@ impl Repairer {
         let joined = old.identity.filter(|stored| stored.cluster != 0);
         let is_current = |file: &MemberFile| {
             let expected = (file.identity.cluster, file.identity.replica);
-            expected.1 == id
+            file.identity.replica == id
                 && joined.is_none_or(|stored| (stored.cluster, stored.replica) == expected)
         };
         self.member_file()?

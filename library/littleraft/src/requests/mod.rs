@@ -96,18 +96,18 @@ struct Receivers<M: RawStateMachine> {
 }
 
 fn channels<M: RawStateMachine>() -> (Arc<Senders<M>>, Receivers<M>) {
-    let commands = channel();
-    let others = channel();
-    let apply = channel();
+    let (commands_sender, commands_receiver) = channel();
+    let (others_sender, others_receiver) = channel();
+    let (apply_sender, apply_receiver) = channel();
     let senders = Senders {
-        commands: commands.0,
-        others: others.0,
-        apply: apply.0,
+        commands: commands_sender,
+        others: others_sender,
+        apply: apply_sender,
     };
     let receivers = Receivers {
-        commands: commands.1,
-        others: others.1,
-        apply: Some(apply.1),
+        commands: commands_receiver,
+        others: others_receiver,
+        apply: Some(apply_receiver),
     };
     (Arc::new(senders), receivers)
 }

@@ -55,7 +55,7 @@ impl<M: Serialize + DeserializeOwned + Send + 'static> Snapshot for SerdeSnapsho
             Form::Encoded(chunks) if !self.needs_verification => chunks.write_to(out),
             Form::Copy(state) => {
                 let mut chunks = Chunks::default();
-                encode(state, WhileWritable(&mut chunks, out))?;
+                encode(state, WhileWritable::new(&mut chunks, out))?;
                 // Drop the copy before the verification creates another one.
                 self.form = Form::Encoded(chunks);
                 self.write_to(out)
@@ -65,7 +65,7 @@ impl<M: Serialize + DeserializeOwned + Send + 'static> Snapshot for SerdeSnapsho
                 // The encoding is freed as it is decoded, so any further call encodes the result.
                 let chunks = mem::take(chunks);
                 self.form = Form::Failed;
-                *self = Self::from_copy(verify(WhileWritable(chunks, out))?, false);
+                *self = Self::from_copy(verify(WhileWritable::new(chunks, out))?, false);
                 Ok(())
             }
             Form::Failed => Err(io::Error::other("the snapshot has failed its verification")),
@@ -93,21 +93,37 @@ fn verify<M: DeserializeOwned>(input: impl Read) -> io::Result<M> {
 
 /// A reader or writer that fails as soon as the snapshot's destination fails, so that a stopping
 /// replica can cancel work in memory.
-struct WhileWritable<'a, T>(T, &'a mut dyn Write);
+struct WhileWritable<'a, T> {
+    inner: T,
+    destination: &'a mut dyn Write,
+}
+
+impl<'a, T> WhileWritable<'a, T> {
+    fn new(inner: T, destination: &'a mut dyn Write) -> Self {
+        Self { inner, destination }
+    }
+
+    /// Probes the destination with an empty write.
+    fn check_destination(&mut self) -> io::Result<()> {
+        self.destination.write(&[]).map(drop)
+    }
+}
 
 impl<T: Read> Read for WhileWritable<'_, T> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.1.write(&[]).and_then(|_| self.0.read(buffer))
+        self.check_destination()?;
+        self.inner.read(buffer)
     }
 }
 
 impl<T: Write> Write for WhileWritable<'_, T> {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        self.1.write(&[]).and_then(|_| self.0.write(data))
+        self.check_destination()?;
+        self.inner.write(data)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
+        self.inner.flush()
     }
 }
 

@@ -20,9 +20,12 @@ pub struct Status {
     pub id: ReplicaId,
     /// The id of the cluster, or zero while the replica has none.
     pub cluster_id: u64,
-    /// The hashes of the cluster's token and of its initial settings.
+    /// The hash of the cluster's token.
     #[serde(skip)]
-    pub(super) hashes: (u64, u64),
+    pub(super) token_hash: u64,
+    /// The hash of the cluster's initial settings.
+    #[serde(skip)]
+    pub(super) settings_hash: u64,
     /// A counter that increases whenever leadership, membership, timing or an error changes, but
     /// not when only the indices or the state of the network change.
     pub revision: u64,
@@ -165,7 +168,8 @@ impl Status {
         Self {
             id,
             cluster_id: 0,
-            hashes: (0, 0),
+            token_hash: 0,
+            settings_hash: 0,
             is_voter: false,
             others_form_majority: false,
             revision: 0,
@@ -204,7 +208,8 @@ impl Status {
         self.members_version = membership.version;
         self.members = membership.members.clone().into();
         self.cluster_timing = membership.timing;
-        self.hashes = (membership.token_hash, membership.settings_hash);
+        self.token_hash = membership.token_hash;
+        self.settings_hash = membership.settings_hash;
     }
 
     /// Returns the latest membership.
@@ -214,8 +219,8 @@ impl Status {
             members: self.members.to_vec(),
             timing: self.cluster_timing,
             cluster: self.cluster_id,
-            token_hash: self.hashes.0,
-            settings_hash: self.hashes.1,
+            token_hash: self.token_hash,
+            settings_hash: self.settings_hash,
         }
     }
 

@@ -29,13 +29,13 @@ pub(crate) fn reconcile<M: RawStateMachine>(
     if M::Kind::IS_WITNESS {
         return Ok((restored.base.clone(), Sessions::default()));
     }
-    let own = persisted_meta(machine, &restored.base)?;
-    let (at, sessions) = if needs_snapshot(machine, &own.0, storage) {
-        restore_newest(machine, storage)?.unwrap_or(own)
+    let (own, own_sessions) = persisted_meta(machine, &restored.base)?;
+    let (at, sessions) = if needs_snapshot(machine, &own, storage) {
+        restore_newest(machine, storage)?.unwrap_or((own, own_sessions))
     } else if has_unreplicated_data(machine)? && M::Kind::applied_index(machine) <= Some(0) {
         return Err(StartError::ExistingState);
     } else {
-        own
+        (own, own_sessions)
     };
     if at.position.index < restored.base.position.index {
         let stored = storage.snapshot.as_ref().map(|snapshot| snapshot.position);

@@ -23,7 +23,7 @@ where
         last_name: &RefCell::default(),
         is_name: false,
     };
-    T::deserialize(Strict(deserializer, context)).map_err(|error| {
+    T::deserialize(context.wrap(deserializer)).map_err(|error| {
         match context.last_name.take().as_str() {
             "" => error,
             name => Error::custom(format_args!("{error} (near `{name}`)")),
@@ -32,7 +32,10 @@ where
 }
 
 /// A deserializer, or one of serde's helpers that lead to the deserializer of a nested value.
-struct Strict<'a, T>(T, Context<'a>);
+struct Strict<'a, T> {
+    inner: T,
+    context: Context<'a>,
+}
 
 #[derive(Clone, Copy)]
 struct Context<'a> {
@@ -42,6 +45,15 @@ struct Context<'a> {
     is_name: bool,
 }
 
+impl<'a> Context<'a> {
+    fn wrap<T>(self, inner: T) -> Strict<'a, T> {
+        Strict {
+            inner,
+            context: self,
+        }
+    }
+}
+
 /// Forwards methods whose last argument is a visitor, which is wrapped too.
 macro_rules! forward_visitor {
     ($($method:ident($($argument:ident: $type:ty),*))*) => {$(
@@ -49,7 +61,7 @@ macro_rules! forward_visitor {
         where
             V: Visitor<'de>,
         {
-            self.0.$method($($argument,)* Strict(visitor, self.1))
+            self.inner.$method($($argument,)* self.context.wrap(visitor))
         }
     )*};
 }
@@ -58,20 +70,20 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Strict<'_, D> {
     type Error = D::Error;
 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, D::Error> {
-        let name = self.1.last_name.take();
+        let name = self.context.last_name.take();
         Err(Error::custom(format_args!("unknown field `{name}`")))
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
         let context = Context {
             is_name: true,
-            ..self.1
+            ..self.context
         };
-        self.0.deserialize_identifier(Strict(visitor, context))
+        self.inner.deserialize_identifier(context.wrap(visitor))
     }
 
     fn is_human_readable(&self) -> bool {
-        self.0.is_human_readable()
+        self.inner.is_human_readable()
     }
 
     forward_visitor! {
@@ -92,7 +104,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Strict<'_, D> {
 macro_rules! forward_scalar {
     ($($method:ident($type:ty))*) => {$(
         fn $method<E: Error>(self, value: $type) -> Result<Self::Value, E> {
-            self.0.$method(value)
+            self.inner.$method(value)
         }
     )*};
 }
@@ -100,7 +112,7 @@ macro_rules! forward_scalar {
 macro_rules! forward_nested {
     ($($method:ident($access:ident))*) => {$(
         fn $method<A: $access<'de>>(self, access: A) -> Result<Self::Value, A::Error> {
-            self.0.$method(Strict(access, self.1))
+            self.inner.$method(self.context.wrap(access))
         }
     )*};
 }
@@ -109,22 +121,22 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Strict<'_, V> {
     type Value = V::Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.expecting(f)
+        self.inner.expecting(f)
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<V::Value, E> {
-        if self.1.is_name {
-            text.clone_into(&mut self.1.last_name.borrow_mut());
+        if self.context.is_name {
+            text.clone_into(&mut self.context.last_name.borrow_mut());
         }
-        self.0.visit_str(text)
+        self.inner.visit_str(text)
     }
 
     fn visit_none<E: Error>(self) -> Result<V::Value, E> {
-        self.0.visit_none()
+        self.inner.visit_none()
     }
 
     fn visit_unit<E: Error>(self) -> Result<V::Value, E> {
-        self.0.visit_unit()
+        self.inner.visit_unit()
     }
 
     forward_scalar! {
@@ -143,7 +155,7 @@ impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for Strict<'_, S> {
     type Value = S::Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<S::Value, D::Error> {
-        self.0.deserialize(Strict(deserializer, self.1))
+        self.inner.deserialize(self.context.wrap(deserializer))
     }
 }
 
@@ -154,11 +166,11 @@ impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Strict<'_, A> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, A::Error> {
-        self.0.next_element_seed(Strict(seed, self.1))
+        self.inner.next_element_seed(self.context.wrap(seed))
     }
 
     fn size_hint(&self) -> Option<usize> {
-        self.0.size_hint()
+        self.inner.size_hint()
     }
 }
 
@@ -169,15 +181,15 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Strict<'_, A> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, A::Error> {
-        self.0.next_key_seed(Strict(seed, self.1))
+        self.inner.next_key_seed(self.context.wrap(seed))
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, A::Error> {
-        self.0.next_value_seed(Strict(seed, self.1))
+        self.inner.next_value_seed(self.context.wrap(seed))
     }
 
     fn size_hint(&self) -> Option<usize> {
-        self.0.size_hint()
+        self.inner.size_hint()
     }
 }
 
@@ -189,8 +201,8 @@ impl<'a, 'de, A: EnumAccess<'de>> EnumAccess<'de> for Strict<'a, A> {
         self,
         seed: S,
     ) -> Result<(S::Value, Self::Variant), A::Error> {
-        let (name, variant) = self.0.variant_seed(Strict(seed, self.1))?;
-        Ok((name, Strict(variant, self.1)))
+        let (name, variant) = self.inner.variant_seed(self.context.wrap(seed))?;
+        Ok((name, self.context.wrap(variant)))
     }
 }
 
@@ -198,11 +210,11 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Strict<'_, A> {
     type Error = A::Error;
 
     fn unit_variant(self) -> Result<(), A::Error> {
-        self.0.unit_variant()
+        self.inner.unit_variant()
     }
 
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, A::Error> {
-        self.0.newtype_variant_seed(Strict(seed, self.1))
+        self.inner.newtype_variant_seed(self.context.wrap(seed))
     }
 
     forward_visitor! {
