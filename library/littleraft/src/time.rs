@@ -4,6 +4,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use littleraft_core::Now;
 
+pub(crate) const MILLISECOND: u64 = 1_000_000;
+pub(crate) const SECOND: u64 = 1_000 * MILLISECOND;
+
 /// The interval between the pings to a responsive member. They also measure round trips, so they
 /// must not stay in phase with a periodic CPU quota.
 pub(crate) const PING_INTERVAL: Duration = Duration::from_millis(963);

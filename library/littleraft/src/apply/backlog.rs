@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use littleraft_core::{Entry, Now};
 
-/// The minimum length of a measurement, in nanoseconds. It is shorter than
-/// one slice of the applier, so that each full slice yields a sample.
-const WINDOW: u64 = 75_000_000;
+use crate::time::{MILLISECOND, SECOND};
+
+/// The minimum length of a measurement. It is shorter than one slice of the applier, so that each
+/// full slice yields a sample.
+const WINDOW: u64 = 75 * MILLISECOND;
 /// The estimate is the median of this many samples, so that one slow command or a pause of the
 /// process does not affect it.
 const SAMPLES: usize = 7;
-/// The age, in nanoseconds, from which a received entry is considered part of a catch-up rather
-/// than part of the current load.
-const CATCH_UP_AGE: u64 = 1_000_000_000;
+/// The age from which a received entry is part of a catch-up rather than of the current load.
+const CATCH_UP_AGE: u64 = SECOND;
 
 /// The apply rate and the progress of the local state machine. All times are in nanoseconds.
 #[derive(Default)]

@@ -6,7 +6,7 @@ use littleraft_core::Now;
 
 /// The initial value of the monotonic clock. It is one hour rather than zero, because the algorithm
 /// subtracts timeouts from the current time.
-const MONOTONIC_START: u64 = 3_600_000_000_000;
+const MONOTONIC_START: Duration = Duration::from_secs(60 * 60);
 
 /// Reads both clocks.
 pub(super) fn now() -> Now {
@@ -21,7 +21,7 @@ pub(super) fn now() -> Now {
 /// suspended. This is necessary because leases continue to expire on the other replicas during a
 /// suspension.
 pub(super) fn monotonic() -> u64 {
-    MONOTONIC_START + uptime().as_nanos() as u64
+    (MONOTONIC_START + uptime()).as_nanos() as u64
 }
 
 /// Returns the time on a monotonic clock. `Instant` would stop during a suspension.
@@ -56,6 +56,6 @@ pub(super) fn coarse_uptime() -> Duration {
 
 /// Returns the time on a monotonic clock.
 #[cfg(not(target_os = "linux"))]
-pub fn coarse_uptime() -> Duration {
+pub(super) fn coarse_uptime() -> Duration {
     uptime()
 }

@@ -18,9 +18,10 @@ use super::joiner::{Data, Joiner, PEERS_MAX};
 use super::settings::{Mode, Settings};
 use crate::error::JoinError;
 use crate::identity::{is_local, is_same_address, is_valid_address, settings_hash};
+use crate::time::SECOND;
 
-/// How long the result of the application's check is reused, in nanoseconds.
-const CHECK_LIFETIME: u64 = 1_000_000_000;
+/// How long the result of the application's check is reused.
+const CHECK_LIFETIME: u64 = SECOND;
 const PING_INTERVAL: u64 = crate::time::PING_INTERVAL.as_nanos() as u64;
 /// How long a sole initial member waits for a ping, and how long a ping blocks a bootstrap.
 const SOLE_MEMBER_DELAY: u64 = 2 * PING_INTERVAL;

@@ -11,14 +11,15 @@ use super::discovery::FormerCluster;
 use super::settings::{Mode, Settings};
 use crate::error::JoinError;
 use crate::identity::is_valid_address;
+use crate::time::{MILLISECOND, SECOND};
 
-/// The interval between two rounds of requests, in nanoseconds.
-const INTERVAL: u64 = 50_000_000;
-/// The time after which a reply is forgotten, in nanoseconds.
-const REPLY_LIFETIME: u64 = 10_000_000_000;
-/// How long the configured addresses of `join` must be silent before others are tried, in
-/// nanoseconds. An abandoned cluster may still list the same hosts.
-const FALLBACK_DELAY: u64 = 2_000_000_000;
+/// The interval between two rounds of requests.
+const INTERVAL: u64 = 50 * MILLISECOND;
+/// The time after which a reply is forgotten.
+const REPLY_LIFETIME: u64 = 10 * SECOND;
+/// How long the configured addresses of `join` must be silent before others are tried. An abandoned
+/// cluster may still list the same hosts.
+const FALLBACK_DELAY: u64 = 2 * SECOND;
 /// The maximum number of remembered replies.
 pub(super) const PEERS_MAX: usize = 256;
 

@@ -3,12 +3,13 @@
 
 use littleraft_core::Now;
 
+use crate::time::SECOND;
+
 /// Limits the rate at which cluster time is slewed toward the wall clock. The correction is at most
 /// the elapsed time divided by this value.
 const CORRECTION: u64 = 10;
-/// The difference between elapsed wall-clock and monotonic time that counts as a jump, in
-/// nanoseconds.
-const JUMP: u64 = 1_000_000_000;
+/// The difference between elapsed wall-clock and monotonic time that counts as a jump.
+const JUMP: u64 = SECOND;
 /// The resolution of `SystemTime` on Windows, in nanoseconds. Timestamps are multiples of it, so
 /// that state machines see the same time on every platform.
 const RESOLUTION: u64 = 100;
@@ -68,7 +69,7 @@ impl ClusterClock {
         // Allow for drift between the two clocks over a long pause.
         if jump > JUMP + elapsed / 1_000 {
             let direction = if now.wall > expected { "ahead" } else { "back" };
-            let seconds = jump / 1_000_000_000;
+            let seconds = jump / SECOND;
             tracing::warn!(
                 "the wall clock has jumped {direction} by {seconds} s; command timestamps will \
                  converge on it by at most 100 ms per second"
@@ -81,7 +82,6 @@ impl ClusterClock {
 mod tests {
     use super::*;
 
-    const SECOND: u64 = 1_000_000_000;
     const HOUR: u64 = 3_600 * SECOND;
 
     /// Returns the cluster time after each second, when the wall clock jumps by `offset` at the

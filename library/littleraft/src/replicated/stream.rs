@@ -13,6 +13,8 @@ use crate::state_machine::raw::{RawStateMachine, Snapshot};
 const MAGIC: [u8; 4] = *b"LRS7";
 /// The size of the checksum at the end of a stream.
 pub(crate) const TRAILER_BYTES: usize = 4;
+/// The size of one read from a stream.
+const READ_BYTES: usize = 64 << 10;
 
 /// A view of the whole replicated state.
 ///
@@ -133,7 +135,7 @@ impl TrailerReader {
         self.buffer.drain(..self.at);
         self.at = 0;
         let buffered = self.buffer.len();
-        self.buffer.resize(buffered + 64 * 1024, 0);
+        self.buffer.resize(buffered + READ_BYTES, 0);
         let read = self.stream.read(&mut self.buffer[buffered..]);
         self.buffer.truncate(buffered + read.as_ref().unwrap_or(&0));
         match read {

@@ -6,9 +6,10 @@
 //! when the previous one is committed, or after twice the time that the leader took to sync it, so
 //! that batches are still pipelined on a slow network. Proposals never wait on an idle leader.
 
-/// The maximum time between two batches, in nanoseconds, so that a stalled disk does not hold up
-/// proposals.
-const DELAY_MAX: u64 = 5_000_000;
+use crate::time::MILLISECOND;
+
+/// The maximum time between two batches, so that a stalled disk does not hold up proposals.
+const DELAY_MAX: u64 = 5 * MILLISECOND;
 /// The number of proposals at which a batch is full.
 const PROPOSALS_MAX: usize = 1024;
 /// The size above which a command gains more from pipelining than from batching.

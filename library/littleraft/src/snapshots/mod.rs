@@ -34,10 +34,11 @@ use crate::raft::{Core, SharedCore};
 use crate::replicated::Replicated;
 use crate::state_machine::raw::RawStateMachine;
 use crate::storage::Storage;
+use crate::time::SECOND;
 use crate::workers::Workers;
 
-/// How long log entries are retained for a follower that makes no progress, in nanoseconds.
-const PROGRESS_TIMEOUT: u64 = 60_000_000_000;
+/// How long log entries are retained for a follower that makes no progress.
+const PROGRESS_TIMEOUT: u64 = 60 * SECOND;
 /// The number of queued chunks or replies of a transfer, beyond which they are dropped.
 const QUEUED_MAX: usize = 64;
 

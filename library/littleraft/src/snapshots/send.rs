@@ -32,6 +32,7 @@ use crate::raft::{Core, SharedCore};
 use crate::state_machine::raw::RawStateMachine;
 use crate::status::Event;
 use crate::storage::files::SnapshotFiles;
+use crate::time::SECOND;
 use crate::workers::{Report, Workers};
 
 /// How long a snapshot is kept for a follower that has become unreachable.
@@ -239,7 +240,7 @@ impl<M: RawStateMachine> SnapshotSender<M> {
     fn reserve_bandwidth(&self, bytes: usize) -> u64 {
         let start = self.busy_until.get().max(self.core.host.monotonic());
         self.busy_until
-            .set(start + bytes as u64 * 1_000_000_000 / self.bytes_per_second);
+            .set(start + bytes as u64 * SECOND / self.bytes_per_second);
         self.busy_until.get()
     }
 

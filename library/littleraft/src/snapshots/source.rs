@@ -23,6 +23,8 @@ use crate::storage::files::SnapshotFiles;
 use crate::workers::Workers;
 
 const BUFFER_BYTES: usize = 256 << 10;
+/// A number of chunks that no snapshot reaches, so that a channel of this size never blocks.
+const READ_AHEAD_UNLIMITED: usize = 1 << 28;
 
 /// The data of a chunk, and whether it is the last one.
 type ChunkResult = io::Result<(Vec<u8>, bool)>;
@@ -124,7 +126,7 @@ impl Source {
             read_ahead: if workers.host.has_threads() {
                 0
             } else {
-                1 << 28
+                READ_AHEAD_UNLIMITED
             },
         })
     }

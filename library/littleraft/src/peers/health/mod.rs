@@ -19,8 +19,8 @@ use littleraft_core::{Input, Member, Now, Raft, ReplicaId, State};
 use self::links::Links;
 use self::samples::{Lag, Samples, WINDOW};
 use crate::status::Event;
+use crate::time::SECOND;
 
-const SECOND: u64 = 1_000_000_000;
 /// The minimum time between two samples. Pings are more frequent while a member is missing.
 const SAMPLE_INTERVAL_MIN: u64 = 3 * SECOND / 4;
 /// The number of samples that limit a follower's election timeout.
