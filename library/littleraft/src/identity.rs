@@ -19,7 +19,7 @@ pub fn settings_hash(token_hash: u64, initial_members: &[Member]) -> u64 {
             member.witness,
         )
     };
-    let mut members = Vec::from_iter(initial_members.iter().map(normalize));
+    let mut members: Vec<_> = initial_members.iter().map(normalize).collect();
     members.sort();
     hash(&(token_hash, members).to_bytes())
 }
@@ -30,7 +30,10 @@ pub(crate) fn address_hash(address: &str) -> u64 {
 }
 
 pub(crate) fn address_hashes(members: &[Member]) -> Vec<u64> {
-    Vec::from_iter(members.iter().map(|member| address_hash(&member.address)))
+    members
+        .iter()
+        .map(|member| address_hash(&member.address))
+        .collect()
 }
 
 /// Returns whether no other host can reach `address`. A plain name, without a port or a domain, is

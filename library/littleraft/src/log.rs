@@ -144,7 +144,7 @@ impl LogWriter<'_> {
         if self.is_full {
             self.is_full = self.wal.maintenance()?.low_space;
         }
-        let mut writes = Vec::from_iter(&self.unwritten);
+        let mut writes: Vec<_> = self.unwritten.iter().collect();
         while !writes.is_empty() {
             match append_to(self.wal, &writes, &*self.workers.host) {
                 Ok(appended) => {

@@ -293,8 +293,10 @@ impl MemberRules {
                 return Err(bad_address(id, address));
             }
         }
-        let is_listed = members.iter().any(|member| member.id == id);
-        is_listed.then_some(()).ok_or_else(|| not_a_member(id))
+        if !members.iter().any(|member| member.id == id) {
+            return Err(not_a_member(id));
+        }
+        Ok(())
     }
 
     pub(crate) fn is_usable(&self, address: &str) -> bool {

@@ -33,8 +33,7 @@ pub(crate) fn from_unix_nanos(nanos: u64) -> SystemTime {
 
 /// Converts a time to the log's representation, saturating at both ends of its range.
 pub fn to_unix_nanos(time: SystemTime) -> u64 {
-    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    since_epoch.as_nanos().try_into().unwrap_or(u64::MAX)
+    nanos(time.duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
 /// The delays between the attempts of an operation, which double up to a limit.

@@ -163,8 +163,9 @@ impl SnapshotPolicy {
     /// Reads the newest snapshot back, once, and deletes the older one if the newest is intact.
     fn remove_older_snapshot(&mut self) -> Result<(), StorageError> {
         if let Some(newest) = self.newest
-            && self.verified.replace(newest) != Some(newest)
+            && self.verified != Some(newest)
         {
+            self.verified = Some(newest);
             self.files.verify(newest)?;
             self.files.remove_up_to(newest.index - 1)?;
             self.workers.report(Report::SnapshotVerified(newest.index));

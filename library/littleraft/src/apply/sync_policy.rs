@@ -99,7 +99,9 @@ impl SyncPolicy {
 
     /// Reads the durable index, and returns the number of applied entries after it.
     fn read_lag<M: RawStateMachine>(&mut self, state: &Replicated<M>) -> u64 {
-        if mem::replace(&mut self.durable, state.durable_index()) < self.durable {
+        let previous = self.durable;
+        self.durable = state.durable_index();
+        if self.durable > previous {
             self.unsynced_bytes = 0;
             if mem::take(&mut self.has_warned) {
                 self.workers.status.set_snapshot_error(None);

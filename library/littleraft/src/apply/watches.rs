@@ -64,12 +64,13 @@ impl<M> Drop for Watch<M> {
 /// Adds a watch, if there is one. Removes the dropped watches before the list grows, because an
 /// idle replica never checks them.
 pub(crate) fn add_watch<M>(watches: &mut Vec<Watch<M>>, watch: Option<Watch<M>>) {
-    if watch.is_some() && watches.len() == watches.capacity() {
+    let Some(watch) = watch else { return };
+    if watches.len() == watches.capacity() {
         watches.retain(|watch| watch.0.strong_count() > 0);
         // The spare capacity amortizes the scan.
         watches.reserve(watches.len());
     }
-    watches.extend(watch);
+    watches.push(watch);
 }
 
 #[cfg(test)]
@@ -85,7 +86,9 @@ mod tests {
             owned
         };
         let _waiting = add();
-        (0..1000).for_each(|_| drop(add()));
+        for _ in 0..1000 {
+            drop(add());
+        }
         assert!(watches.len() < 10, "{} watches remain", watches.len());
         watches.retain(|watch| watch.check(&()));
         assert_eq!(watches.len(), 1);

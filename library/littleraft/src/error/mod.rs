@@ -265,8 +265,8 @@ impl From<Unavailable> for MembersError {
 }
 
 fn list(ids: &[ReplicaId]) -> String {
-    let named = ids.iter().map(|id| format!("replica {id}"));
-    named.collect::<Vec<_>>().join(", ")
+    let names: Vec<_> = ids.iter().map(|id| format!("replica {id}")).collect();
+    names.join(", ")
 }
 
 /// An error from the write-ahead log or the snapshot files.

@@ -96,8 +96,11 @@ impl Bootstrap {
     }
 
     fn founder(&self) -> Option<ReplicaId> {
-        let full = self.members.iter().filter(|member| !member.witness);
-        full.map(|member| member.id).min()
+        self.members
+            .iter()
+            .filter(|member| !member.witness)
+            .map(|member| member.id)
+            .min()
     }
 }
 
@@ -154,9 +157,10 @@ impl Joiner {
     /// its id, but don't match its settings.
     fn adopt(&mut self, request: &JoinRequest) -> bool {
         let members = &request.initial_members;
-        let own = members.iter().find(|member| member.id == self.id.replica);
-        let Some(own) = own.filter(|_| self.is_idle() && self.bootstrap.given_members().is_empty())
-        else {
+        if !self.is_idle() || !self.bootstrap.given_members().is_empty() {
+            return true;
+        }
+        let Some(own) = members.iter().find(|member| member.id == self.id.replica) else {
             return true;
         };
         let is_acceptable = request.token_hash == self.bootstrap.token_hash
@@ -188,10 +192,10 @@ impl Joiner {
         });
         Some(first.and_then(|first| {
             self.check_ready(now)?;
-            let is_founder = founder == self.id.replica;
-            is_founder
-                .then_some(first)
-                .ok_or(JoinError::MissingMembers(vec![founder]))
+            if founder != self.id.replica {
+                return Err(JoinError::MissingMembers(vec![founder]));
+            }
+            Ok(first)
         }))
     }
 
@@ -202,7 +206,9 @@ impl Joiner {
         let mut missing = Vec::new();
         for member in &self.bootstrap.members {
             let directory_id = self.directory_of(member.id)?;
-            missing.extend(directory_id.is_none().then_some(member.id));
+            if directory_id.is_none() {
+                missing.push(member.id);
+            }
             members.push(Member {
                 directory_id,
                 witness: member.witness,
@@ -269,13 +275,13 @@ impl Joiner {
             let is_empty = matches!(outcome, Some(JoinOutcome::NoCluster { .. }));
             *id != self.id.replica && !(is_empty && self.former.is_followed)
         };
-        let former = Vec::from_iter(
-            self.former
-                .members
-                .iter()
-                .map(|member| member.id)
-                .filter(may_have_data),
-        );
+        let former: Vec<_> = self
+            .former
+            .members
+            .iter()
+            .map(|member| member.id)
+            .filter(may_have_data)
+            .collect();
         if !former.is_empty() {
             return Err(JoinError::FormerMembers(former, self.former.file.clone()));
         }

@@ -266,9 +266,12 @@ impl Joiner {
 
     /// Returns the addresses to send requests to, and whether each is a configured one.
     fn addresses(&self) -> BTreeMap<String, bool> {
-        let others = |members: &[Member]| {
-            let others = members.iter().filter(|member| member.id != self.id.replica);
-            Vec::from_iter(others.map(|member| member.address.clone()))
+        let others = |members: &[Member]| -> Vec<String> {
+            members
+                .iter()
+                .filter(|member| member.id != self.id.replica)
+                .map(|member| member.address.clone())
+                .collect()
         };
         let mut addresses = BTreeMap::new();
         if !self.may_add() || self.has_fallen_back {
@@ -315,7 +318,7 @@ impl Joiner {
 
     /// Returns the reason to wait while no member of any cluster has replied.
     fn no_member(&self) -> JoinError {
-        let addresses = Vec::from_iter(self.addresses().into_keys());
+        let addresses: Vec<_> = self.addresses().into_keys().collect();
         match (self.replies.keys().next(), &self.data) {
             (Some(&by), Data::Corrupt(_) | Data::StateOnly(_)) => {
                 let reason = JoinRejection::Repairing;

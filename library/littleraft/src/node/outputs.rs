@@ -29,10 +29,9 @@ impl<M: RawStateMachine> Node<'_, M> {
                 .handle_rejection(core.now, *number, rejection);
         }
         if let Some(write) = &outputs.write {
-            write
-                .entries
-                .iter()
-                .for_each(|entry| self.proposals.handle_append(entry));
+            for entry in write.entries.iter() {
+                self.proposals.handle_append(entry);
+            }
         }
         // The applier must have a snapshot before the log loses the entries that it replaces.
         if let Some(base) = outputs.install {

@@ -15,9 +15,10 @@ use crate::raft::Core;
 impl Peers {
     /// Replies to a join request, and forwards it to the leader if necessary.
     pub(super) fn answer_join(&mut self, core: &mut Core, mut message: Box<Message>) {
-        let (Body::Join(request), joiner) = (&message.body, message.from) else {
+        let Body::Join(request) = &message.body else {
             return;
         };
+        let joiner = message.from;
         if !is_valid_address(&request.address) || joiner.replica.0 == 0 || joiner.directory_id == 0
         {
             return;

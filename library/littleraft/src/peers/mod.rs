@@ -85,15 +85,18 @@ impl Peers {
     }
 
     pub(crate) fn handle_leader_change(&mut self, core: &mut Core) {
-        self.rejected.take_if(|_| core.raft.leader().is_some());
+        if core.raft.leader().is_some() {
+            self.rejected = None;
+        }
         self.health.handle_leader_change(core.now, &mut core.raft);
     }
 
     /// Evaluates the previous round of pings, just before the next one.
     pub(crate) fn check_health(&mut self, core: &mut Core) {
-        if is_due(self.deadline(), core.now) {
-            core.events
-                .extend(self.health.check(core.now, &mut core.raft));
+        if is_due(self.deadline(), core.now)
+            && let Some(event) = self.health.check(core.now, &mut core.raft)
+        {
+            core.events.push(event);
         }
     }
 
@@ -134,11 +137,13 @@ impl Peers {
         match incoming {
             Incoming::Message(message) => self.handle_message(core, message)?,
             Incoming::Failure(address, failure) => {
-                let routes = self
+                let peers: Vec<_> = self
                     .addresses
                     .routes()
-                    .filter(|(_, route)| ***route == *address);
-                for peer in Vec::from_iter(routes.map(|(id, _)| id)) {
+                    .filter(|(_, route)| ***route == *address)
+                    .map(|(id, _)| id)
+                    .collect();
+                for peer in peers {
                     self.handle_failure(core, peer, failure.clone());
                 }
             }
@@ -285,7 +290,7 @@ impl Peers {
 
     /// Reports that another replica has replied at a member's recorded address.
     fn check_responder(&mut self, core: &mut Core, pong: &Message, address: &str) {
-        let expected = Vec::from_iter(self.addresses.members_at(address));
+        let expected: Vec<_> = self.addresses.members_at(address).collect();
         let Some(&member) = expected.first() else {
             return;
         };

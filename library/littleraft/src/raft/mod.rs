@@ -149,13 +149,8 @@ fn find_receipt(outputs: &Outputs, number: u64, term: u64) -> Option<Receipt> {
     let is_own = |entry: &&Entry| {
         (entry.proposal, entry.position.term, entry.kind) == (number, term, EntryKind::Membership)
     };
-    Some(Ok(outputs
-        .write
-        .as_ref()?
-        .entries
-        .iter()
-        .find(is_own)?
-        .position))
+    let entry = outputs.write.as_ref()?.entries.iter().find(is_own)?;
+    Some(Ok(entry.position))
 }
 
 /// A handle to the [`Core`]. It only lends the core to closures, so no borrow can span an `.await`.

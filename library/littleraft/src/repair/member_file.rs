@@ -94,8 +94,10 @@ impl MemberFile {
 
     fn parse(bytes: &[u8]) -> Option<Self> {
         let (checksum, content) = bytes.strip_prefix(HEADER)?.split_first_chunk()?;
-        let is_intact = u32::from_le_bytes(*checksum) == crc32c::crc32c(content);
-        is_intact.then(|| Self::from_bytes(Bytes::copy_from_slice(content)).ok())?
+        if u32::from_le_bytes(*checksum) != crc32c::crc32c(content) {
+            return None;
+        }
+        Self::from_bytes(Bytes::copy_from_slice(content)).ok()
     }
 }
 
@@ -164,8 +166,11 @@ impl Repairer {
     }
 
     pub(crate) fn remove_outer_copy(&self) {
-        // A leftover copy only makes a later start more cautious.
-        let _ = self.outer_path().map(|path| self.disk.remove(&path));
+        if let Some(path) = self.outer_path() {
+            // The copy may not exist. If it cannot be removed, it only blocks a later bootstrap,
+            // with an error that names the file.
+            let _ = self.disk.remove(&path);
+        }
     }
 
     /// Returns the path of the inner copy, if another kind of file is in its place.

@@ -149,8 +149,10 @@ impl Repairer {
         if !dir.ends_with(CORRUPT_DATA) || names.iter().all(|name| is_own(&name)) {
             return self.disk.remove_dir(dir);
         }
-        let mut own = names.iter().filter(is_own);
-        own.try_for_each(|name| self.disk.remove_dir(&dir.join(name)))
+        for name in names.iter().filter(is_own) {
+            self.disk.remove_dir(&dir.join(name))?;
+        }
+        Ok(())
     }
 
     /// Deletes the old data early if the disk has no room for a second copy. The leader that has

@@ -95,8 +95,9 @@ impl MemberFileWriter {
         let own = status.get();
         let members = own.membership();
         if self.written.as_ref() != Some(&members) {
-            let events = self.update(members.clone(), now);
-            events.iter().for_each(|event| status.emit(event));
+            for event in self.update(members.clone(), now) {
+                status.emit(&event);
+            }
             status.set_repair(self.last_repair());
             self.written = (!self.has_failed).then_some(members);
         }
@@ -116,8 +117,10 @@ impl MemberFileWriter {
     /// has regained its role. Returns the events to report.
     pub fn update(&mut self, members: Membership, now: Duration) -> Vec<Event> {
         let mut events = self.adopt(members, now);
-        let file = self.file.iter();
-        let warnings = Vec::from_iter(file.flat_map(|file| self.repairer.write_member_file(file)));
+        let warnings = match &self.file {
+            Some(file) => self.repairer.write_member_file(file),
+            None => Vec::new(),
+        };
         let had_failed = std::mem::replace(&mut self.has_failed, !warnings.is_empty());
         if !had_failed {
             events.extend(warnings.into_iter().map(Event::Warning));

@@ -273,18 +273,20 @@ impl<M: RawStateMachine> Replica<M> {
     /// about a state that has since been replaced has no effect. It usually repeats the read. An
     /// overloaded replica drops the report.
     pub fn report_corruption(&self, check: impl FnOnce(&M) -> io::Result<()> + Send + 'static) {
-        let call = |applier: &mut Applier<M>| match contain_panic("check", || {
-            check(&applier.state.machine)
-        }) {
-            Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
-                Err(StopReason::CorruptState(error.to_string().into()))
+        let call = |applier: &mut Applier<M>| {
+            let checked = contain_panic("check", || check(&applier.state.machine));
+            match checked {
+                Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                    Err(StopReason::CorruptState(error.to_string().into()))
+                }
+                _ => Ok(()),
             }
-            _ => Ok(()),
         };
         drop(self.handle.requests.local(|responder: Responder<(), _>| {
             ApplyWork::Call(
                 None,
                 Box::new(|applier| {
+                    // The responder holds the permit, which limits the number of queued reports.
                     let _permit = responder;
                     call(applier)
                 }),

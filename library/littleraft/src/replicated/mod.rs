@@ -344,8 +344,13 @@ impl<M: RawStateMachine> Replicated<M> {
         match command.map_err(|_| unreadable("digest", entry.position))? {
             DigestCommand::Take(processes) => {
                 let is_named = self.process.is_some_and(|own| processes.contains(&own));
-                let digest = || is_named.then(|| self.machine.digest())?;
-                let digest = contain_panic("digest", digest).ok().flatten();
+                let digest = if is_named {
+                    contain_panic("digest", || self.machine.digest())
+                        .ok()
+                        .flatten()
+                } else {
+                    None
+                };
                 self.digest_report = digest.map(|digest| DigestReport { index, digest });
                 match self.digest_report {
                     Some(report) => self.digests.start_comparison(report),
@@ -397,19 +402,15 @@ impl<M: RawStateMachine> Replicated<M> {
         let position = entry.position;
         let checksum = crc32c::crc32c(payload);
         let codec = M::RESPONSE_ENCODING.ok_or_else(no_codec)?;
-        match self.sessions.attempt(position.index, request_id, checksum) {
-            Err(error) => Ok(Err(error)),
+        let response = match self.sessions.attempt(position.index, request_id, checksum) {
+            Err(error) => return Ok(Err(error)),
             Ok(Some(cached)) => {
                 let decode = |cached| {
                     contain_panic("decode", || (codec.decode)(&cached))
                         .ok()?
                         .ok()
                 };
-                let response = cached.and_then(decode);
-                let number = request_id.number;
-                Ok(response
-                    .map(Outcome::Response)
-                    .ok_or(ProposeError::ResponseDiscarded { number }))
+                cached.and_then(decode)
             }
             Ok(None) => {
                 let response = self.apply_command(entry, payload)?;
@@ -425,12 +426,13 @@ impl<M: RawStateMachine> Replicated<M> {
                     checksum,
                     response.as_ref().and_then(encode),
                 );
-                let number = request_id.number;
-                Ok(response
-                    .map(Outcome::Response)
-                    .ok_or(ProposeError::ResponseDiscarded { number }))
+                response
             }
-        }
+        };
+        let number = request_id.number;
+        Ok(response
+            .map(Outcome::Response)
+            .ok_or(ProposeError::ResponseDiscarded { number }))
     }
 }
 

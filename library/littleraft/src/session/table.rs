@@ -367,7 +367,9 @@ mod tests {
     fn least_recently_used_session_is_evicted() {
         let mut sessions = Sessions::default();
         let count = SESSIONS_MAX as u64;
-        (1..=count).for_each(|index| sessions.register(index, index, SESSIONS_MAX));
+        for index in 1..=count {
+            sessions.register(index, index, SESSIONS_MAX);
+        }
         propose(&mut sessions, count + 1, request_id(1, 1, 1), 7, b"used")
             .expect("session should exist");
         sessions.register(count + 2, count + 2, SESSIONS_MAX);

@@ -70,7 +70,9 @@ impl Compaction {
         // for all entries.
         let newest: usize = restored.tail.iter().map(Entry::bytes).sum();
         let average = newest / restored.tail.len().max(1);
-        (base + 1..=applied).for_each(|index| compaction.record_applied(index, average));
+        for index in base + 1..=applied {
+            compaction.record_applied(index, average);
+        }
         compaction
     }
 
@@ -140,8 +142,11 @@ impl Compaction {
             follower.match_index.max(floor)
         });
         let index = needed.fold(self.compactable, u64::min);
-        let is_due = index > self.compacted && self.is_worth_compacting(index);
-        is_due.then(|| self.compact_to(index))
+        if index <= self.compacted || !self.is_worth_compacting(index) {
+            return None;
+        }
+        self.compact_to(index);
+        Some(index)
     }
 
     /// Returns the maximum number of bytes to retain for a follower. The limit increases by the
@@ -170,7 +175,7 @@ impl Compaction {
         self.saved.contains(&index) || index >= self.compacted + step || passes_sample
     }
 
-    fn compact_to(&mut self, index: u64) -> u64 {
+    fn compact_to(&mut self, index: u64) {
         self.compacted = index;
         while self
             .samples
@@ -179,7 +184,6 @@ impl Compaction {
         {
             self.samples.pop_front();
         }
-        index
     }
 
     /// Returns the last sampled index after which at least `bytes` were applied, or zero.

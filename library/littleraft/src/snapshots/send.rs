@@ -186,9 +186,8 @@ impl<M: RawStateMachine> SnapshotSender<M> {
             let silence = self
                 .when_due(to, probe_at, window.last_in_flight())
                 .map(TransferEvent::Silence);
-            let message = match or(replies.next().map(TransferEvent::Reply), or(chunk, silence))
-                .await
-            {
+            let event = or(replies.next().map(TransferEvent::Reply), or(chunk, silence)).await;
+            let message = match event {
                 TransferEvent::Reply(None) => return Ok(TransferOutcome::Removed),
                 TransferEvent::Reply(Some(reply)) if !window.is_awaiting(reply.rpc_id) => continue,
                 TransferEvent::Reply(Some(reply)) => match reply.outcome {

@@ -155,7 +155,9 @@ impl Source {
             ..self.probe.clone()
         };
         *next_offset = chunk.end();
-        self.pass.take_if(|_| done);
+        if done {
+            self.pass = None;
+        }
         self.unacknowledged.push_back(chunk.clone());
         Ok(chunk)
     }

@@ -37,10 +37,11 @@ impl Connections {
 
     /// Records a new connection, and returns whether to report it.
     pub(super) fn record_connection(&mut self, id: ReplicaId) -> bool {
-        self.0.get_mut(&id).is_some_and(|peer| {
-            peer.error = None;
-            std::mem::take(&mut peer.is_reported)
-        })
+        let Some(peer) = self.0.get_mut(&id) else {
+            return false;
+        };
+        peer.error = None;
+        std::mem::take(&mut peer.is_reported)
     }
 
     pub(super) fn errors(&self, members: &[Member]) -> BTreeMap<ReplicaId, Arc<str>> {

@@ -328,7 +328,13 @@ impl SharedStatus {
             Phase::Stopped(reason) => Some(Event::Stopped(reason.clone())),
             _ => None,
         };
-        let has_changed = self.change(|inner| may_leave(&inner.phase) && inner.enter(phase));
+        let has_changed = self.change(|inner| {
+            let is_allowed = may_leave(&inner.phase);
+            if is_allowed {
+                inner.enter(phase);
+            }
+            is_allowed
+        });
         if let Some(event) = event.filter(|_| has_changed) {
             self.observer.emit(&event);
         }
@@ -389,13 +395,12 @@ impl Inner {
         Duration::from_nanos(self.host.monotonic())
     }
 
-    fn enter(&mut self, phase: Phase) -> bool {
+    fn enter(&mut self, phase: Phase) {
         self.phase = phase;
         self.status.leader = None;
         self.status.state = State::Follower;
         self.status.followers.clear();
         self.status.others_form_majority = false;
-        true
     }
 
     fn publish(&mut self, raft: &Raft, time_ahead: u64, rejected: Option<&Rejected>) {
@@ -489,10 +494,8 @@ impl Inner {
                 status.stopped = Some(reason.clone());
             }
             Phase::Running if status.leader.is_none() => {
-                for repair in status
-                    .repair
-                    .iter_mut()
-                    .filter(|repair| repair.finished_at.is_none())
+                if let Some(repair) = &mut status.repair
+                    && repair.finished_at.is_none()
                 {
                     repair.waiting = Some("no leader is known".into());
                 }
@@ -505,7 +508,9 @@ impl Inner {
 
 /// Stores `value`, and returns whether it differs from the previous one.
 fn replace<T: PartialEq>(field: &mut T, value: T) -> bool {
-    std::mem::replace(field, value) != *field
+    let has_changed = *field != value;
+    *field = value;
+    has_changed
 }
 
 #[cfg(test)]

@@ -49,9 +49,9 @@ impl SnapshotFiles {
             tracing::error!(%error, "skipping unreadable snapshot");
         }
         if is_covered {
-            skipped
-                .into_iter()
-                .try_for_each(|position| store.remove(position))?;
+            for position in skipped {
+                store.remove(position)?;
+            }
         }
         let corruption = found.corrupt.into_iter().next().filter(|_| !is_covered);
         Ok((Self { store, corruption }, newest))
@@ -105,10 +105,12 @@ impl SnapshotFiles {
     }
 
     pub(crate) fn remove_up_to(&self, index: u64) -> Result<(), StorageError> {
-        let listed = self.store.list().map_err(snapshot_failed)?.into_iter();
-        let mut old = listed.filter(|position| position.index <= index);
-        old.try_for_each(|position| self.store.remove(position))
-            .map_err(snapshot_failed)
+        for position in self.store.list().map_err(snapshot_failed)? {
+            if position.index <= index {
+                self.store.remove(position).map_err(snapshot_failed)?;
+            }
+        }
+        Ok(())
     }
 }
 

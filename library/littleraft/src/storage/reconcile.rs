@@ -109,7 +109,10 @@ fn check_same_cluster(at: &SnapshotMeta, storage: &Storage) -> Result<(), StartE
         || cluster == log.base.membership.cluster
         || memberships.any(|membership| membership.cluster == cluster)
         || storage.snapshot.as_ref() == Some(at);
-    is_same.then_some(()).ok_or(StartError::ForeignState)
+    if !is_same {
+        return Err(StartError::ForeignState);
+    }
+    Ok(())
 }
 
 /// Checks that the log has not lost entries. Called when the log does not contain `at`, the last

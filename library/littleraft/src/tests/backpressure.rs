@@ -51,11 +51,10 @@ fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
     }
     cluster.pass(TIMEOUT);
     let outcomes_of_reads = outcomes(reads);
-    let outcomes = Vec::from_iter(
-        outcomes(proposals)
-            .into_iter()
-            .map(|result| result.map(drop)),
-    );
+    let outcomes: Vec<_> = outcomes(proposals)
+        .into_iter()
+        .map(|result| result.map(drop))
+        .collect();
     let count = |wanted| {
         outcomes
             .iter()
@@ -257,7 +256,7 @@ fn twice_the_read_capacity_keeps_reads_and_writes_succeeding() {
         cluster.pass(5 * TICK);
     }
     let capacity = READS as usize / 2;
-    let served = Vec::from_iter(reads.iter().map(Pending::is_ready));
+    let served: Vec<_> = reads.iter().map(Pending::is_ready).collect();
     cluster.pass(TIMEOUT);
     let results = outcomes(reads);
     let is_busy = |error: &ReadError| *error == Unavailable::Busy.into();

@@ -50,11 +50,11 @@ fn compare(cluster: &mut Cluster<Sum>) -> Vec<bool> {
     let index = cluster.nodes[leader].status().applied + 1;
     cluster.propose(leader, 0).unwrap();
     cluster.pass(5 * INTERVAL);
-    let matching = cluster
+    cluster
         .nodes
         .iter()
-        .map(|node| node.status().last_matching_digest);
-    Vec::from_iter(matching.map(|matching| matching > index))
+        .map(|node| node.status().last_matching_digest > index)
+        .collect()
 }
 
 fn assert_has_diverged(cluster: &Cluster<Sum>, node: usize) {
@@ -116,12 +116,16 @@ fn idle_cluster_writes_nothing() {
     let (mut cluster, ..) = start(3, INTERVAL);
     assert_eq!(compare(&mut cluster), [true; 3]);
     let entries_and_appends = |cluster: &Cluster<Sum>| {
-        Vec::from_iter(cluster.nodes.iter().map(|node| {
-            (
-                node.status().last_index,
-                node.count_events(|event| matches!(event, Event::Synced(_))),
-            )
-        }))
+        cluster
+            .nodes
+            .iter()
+            .map(|node| {
+                (
+                    node.status().last_index,
+                    node.count_events(|event| matches!(event, Event::Synced(_))),
+                )
+            })
+            .collect::<Vec<_>>()
     };
     cluster.pass(5 * ELECTION);
     let before = entries_and_appends(&cluster);

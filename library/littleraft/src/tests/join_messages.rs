@@ -48,7 +48,8 @@ impl Values {
     }
 
     fn members(&mut self) -> Vec<Member> {
-        Vec::from_iter((0..self.pick([0, 1, 2, 4])).map(|_| self.member()))
+        let count = self.pick([0, 1, 2, 4]);
+        (0..count).map(|_| self.member()).collect()
     }
 
     fn member(&mut self) -> Member {
@@ -173,7 +174,7 @@ fn run(values: &mut Values) -> Option<State> {
 #[test]
 fn arbitrary_join_messages_cause_no_panic() {
     let mut values = Values(Rng::with_seed(0));
-    let states = Vec::from_iter((0..500).map(|_| run(&mut values)));
+    let states: Vec<_> = (0..500).map(|_| run(&mut values)).collect();
     for state in [None, Some(State::PreCandidate), Some(State::Leader)] {
         assert!(states.contains(&state), "no run has ended in {state:?}");
     }

@@ -12,7 +12,7 @@ use crate::error::Unavailable;
 #[test]
 fn reads_beyond_the_limit_are_rejected() {
     let mut node = <Node>::scripted(60 * SECOND);
-    let reads = Vec::from_iter((0..1 << 16).map(|_| node.replica.read(|_| ())));
+    let reads: Vec<_> = (0..1 << 16).map(|_| node.replica.read(|_| ())).collect();
     node.run();
     assert_eq!(
         outcome(node.replica.read(|_| ())),
@@ -31,7 +31,7 @@ fn leader_queries_beyond_the_byte_limit_are_rejected() {
     let mut node = <Node>::scripted(60 * SECOND);
     let payload = Bytes::from(vec![0; 15 << 10]);
     let query = |node: &Node| node.replica.query_leader(payload.clone());
-    let queries = Vec::from_iter((0..4096).map(|_| query(&node)));
+    let queries: Vec<_> = (0..4096).map(|_| query(&node)).collect();
     node.run();
     assert!(!queries.iter().any(Pending::is_ready));
     assert_eq!(outcome(query(&node)), Err(Unavailable::Busy.into()));
@@ -61,7 +61,9 @@ fn corruption_reports_beyond_the_limit_are_dropped() {
             Ok(())
         });
     };
-    (0..=1 << 16).for_each(|_| report(&node));
+    for _ in 0..=1 << 16 {
+        report(&node);
+    }
     node.run();
     assert_eq!(checks.swap(0, Ordering::Relaxed), 1 << 16);
     report(&node);

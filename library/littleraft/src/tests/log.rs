@@ -44,7 +44,9 @@ fn progress(node: &Node<Store>) -> (u64, u64) {
 fn burst_is_written_in_parts_and_acknowledged_after_the_last() {
     let mut node = with_full_disk();
     node.tasks.hold(TaskKind::Log);
-    (1..=4).for_each(|index| append(&mut node, index, 20_000));
+    for index in 1..=4 {
+        append(&mut node, index, 20_000);
+    }
     node.tasks.release(TaskKind::Log);
     node.run();
     let (durable, acknowledged) = progress(&node);

@@ -1,5 +1,7 @@
 //! Membership changes under failures. The reported outcome must always be accurate.
 
+use std::time::Duration;
+
 use littleraft_core::message::{Body, Ping};
 use littleraft_core::{
     Change, ChangeError, Member, MemberId, Membership, Message, ReplicaId, Role,
@@ -46,7 +48,9 @@ fn lose_change(
     let old = cluster.leader();
     cluster.isolate(old);
     // These commands make the old leader's log longer than the new leader's.
-    (0..10).for_each(|_| drop(cluster.nodes[old].propose("lost")));
+    for _ in 0..10 {
+        drop(cluster.nodes[old].propose("lost"));
+    }
     let change = cluster.nodes[old].change(change);
     let new = cluster.await_successor(old);
     assert_eq!([old, new].map(|node| member_count(cluster, node)), [4, 3]);
@@ -125,7 +129,7 @@ fn single_voter_is_replaced() {
     let (mut cluster, old, _) = <Cluster>::start_with(1, |_| {});
     let new = cluster.add_node();
     let members = cluster.change(old, replace(old, new)).unwrap();
-    assert_eq!(Vec::from_iter(members.voters()), [id(new)]);
+    assert_eq!(members.voters().collect::<Vec<_>>(), [id(new)]);
     assert_eq!(cluster.propose(new, "x"), Ok(1));
 }
 
@@ -136,7 +140,7 @@ fn replaced_member_votes_until_new_one_catches_up() {
     assert_eq!(error, not_caught_up(NEW));
     assert!(error.to_string().contains("replica 4 is unreachable"));
     let membership = cluster.nodes[leader].status().membership();
-    assert_eq!(Vec::from_iter(membership.voters()), [0, 1, 2].map(id));
+    assert_eq!(membership.voters().collect::<Vec<_>>(), [0, 1, 2].map(id));
     cluster.add_node();
     assert_eq!(cluster.await_stop(old), StopReason::Removed);
 }
@@ -200,8 +204,9 @@ fn blocked_change_times_out_as_under_way() {
     let _first = cluster.nodes[leader].change(set_metadata("first"));
     cluster.pass(TICK);
     let version = cluster.nodes[leader].status().members_version;
-    cluster.delay = Box::new(|message| {
-        SECOND / 3 * u32::from(matches!(message.body, Body::ForwardRejected(..)))
+    cluster.delay = Box::new(|message| match message.body {
+        Body::ForwardRejected(..) => SECOND / 3,
+        _ => Duration::ZERO,
     });
     let pending = cluster.nodes[follower].change_with([set_metadata("second")], |change| {
         change.timeout = 8 * SECOND
@@ -222,10 +227,12 @@ fn no_retry_is_scheduled_without_a_leader() {
         let mut node = <Node>::scripted(60 * SECOND);
         let _change = has_change.then(|| node.change(set_metadata("x")));
         node.run();
-        Vec::from_iter((0..100).map(|_| {
-            node.advance(10 * TICK);
-            node.tasks.host.observed().steps
-        }))
+        (0..100)
+            .map(|_| {
+                node.advance(10 * TICK);
+                node.tasks.host.observed().steps
+            })
+            .collect::<Vec<_>>()
     };
     assert_eq!(steps(true), steps(false));
 }
@@ -303,11 +310,13 @@ fn conflicting_ping(founder: &Node) -> Message {
 #[test]
 fn interrupted_last_step_decides_no_change() {
     let (mut cluster, founder, _) = <Cluster>::start_with(1, |_| {});
-    let [old, new] = [(); 2].map(|()| {
+    let mut add_voter = || {
         let node = cluster.add_node();
         cluster.change(founder, Change::Add(voter(node))).unwrap();
         node
-    });
+    };
+    let old = add_voter();
+    let new = add_voter();
     cluster.transfer(founder, Some(old)).unwrap();
     cluster.pass(ELECTION);
     let change = cluster.nodes[founder].change(set_metadata("x"));

@@ -16,9 +16,9 @@ fn ping(source: &str) -> Box<Ping> {
 /// Returns the addresses to which a replica replies.
 fn replies(messages: impl IntoIterator<Item = Message>) -> Vec<String> {
     let mut node = <Node>::scripted(SECOND);
-    messages
-        .into_iter()
-        .for_each(|message| node.deliver(message));
+    for message in messages {
+        node.deliver(message);
+    }
     let pongs = node
         .sent
         .try_iter()

@@ -49,12 +49,15 @@ impl Follower {
     /// Takes the proposals that were forwarded since the last call, and asserts that they contain
     /// `commands`.
     fn forwarded<const N: usize>(&mut self, commands: [&str; N]) -> [Forward; N] {
-        let forwards = Vec::from_iter(self.node.take_sent().into_iter().filter_map(
-            |body| match body {
+        let forwards: Vec<_> = self
+            .node
+            .take_sent()
+            .into_iter()
+            .filter_map(|body| match body {
                 Body::Forward(forward) => Some(forward),
                 _ => None,
-            },
-        ));
+            })
+            .collect();
         let payloads: Vec<_> = forwards
             .iter()
             .map(|forward| &forward.proposal.payload)
@@ -98,7 +101,8 @@ impl Follower {
     /// Simulates the election of a new leader whose log ends at `last`, and delivers that leader's
     /// first entry without committing it.
     fn elect(&mut self, last: LogId) {
-        (self.term, self.last) = (self.term + 1, last);
+        self.term += 1;
+        self.last = last;
         let proposal = littleraft_core::Proposal::new(EntryKind::Noop, 0, "".into());
         self.append(
             &[&Forward {
@@ -269,7 +273,7 @@ fn timeout_is_unknown_only_if_the_command_was_sent() {
     follower.commit();
     follower.forwarded(["a"]);
     // Both commands have released their share of the limit.
-    let _accepted = [(); 15].map(|()| follower.propose("c"));
+    let _accepted = ["c"; 15].map(|command| follower.propose(command));
     follower.forwarded(["c"; 15]);
 }
 
@@ -333,7 +337,7 @@ fn permanent_rejection_also_fails_later_commands() {
 #[test]
 fn commands_beyond_the_limit_are_rejected() {
     let mut follower = Follower::new();
-    let _accepted = [(); 15].map(|()| follower.propose("a"));
+    let _accepted = ["a"; 15].map(|command| follower.propose(command));
     let rejected = follower.propose("b");
     assert_eq!(outcome(rejected), Err(Unavailable::Busy.into()));
     let [first, ..] = follower.forwarded(["a"; 15]);

@@ -18,7 +18,9 @@ fn large_command_does_not_overtake_waiting_commands() {
     let (mut cluster, leader, _) = Cluster::start();
     let commands = ["small".to_owned(), "x".repeat(8 << 10)];
     let commands = commands.iter().cycle().take(400);
-    let pending = Vec::from_iter(commands.map(|command| cluster.nodes[leader].propose(command)));
+    let pending: Vec<_> = commands
+        .map(|command| cluster.nodes[leader].propose(command))
+        .collect();
     for (count, pending) in (1..).zip(pending) {
         assert_eq!(cluster.wait(pending), Ok(count));
     }
@@ -31,19 +33,21 @@ fn command_is_retried_until_outcome_is_known() {
     let (mut cluster, mut leader, _) = Cluster::start();
     let mut proposed = Vec::new();
     for round in 0..5 {
-        let pending = Vec::from_iter((0..30).map(|number| {
-            let command = format!("{round}: {number:02}");
-            proposed.push(command.clone());
-            cluster.nodes[number % 3].propose(command)
-        }));
+        let pending: Vec<_> = (0..30)
+            .map(|number| {
+                let command = format!("{round}: {number:02}");
+                proposed.push(command.clone());
+                cluster.nodes[number % 3].propose(command)
+            })
+            .collect();
         cluster.pass(round * TICK);
         cluster.isolate(leader);
         let old = leader;
         leader = cluster.await_successor(old);
         cluster.heal();
-        pending
-            .into_iter()
-            .for_each(|pending| _ = cluster.wait(pending).unwrap());
+        for pending in pending {
+            cluster.wait(pending).unwrap();
+        }
         let mut applied = cluster.read(old).unwrap().commands;
         applied.sort();
         assert_eq!(applied, proposed);
@@ -68,7 +72,7 @@ fn entry_replaced_by_new_leader_is_proposed_again() {
 fn entries_beyond_new_leaders_log_are_proposed_again() {
     let (mut cluster, old, _) = Cluster::start();
     cluster.isolate(old);
-    let lost = [(); 5].map(|()| cluster.nodes[old].propose("lost"));
+    let lost = ["lost"; 5].map(|command| cluster.nodes[old].propose(command));
     let new = cluster.await_successor(old);
     cluster.until(|cluster| {
         cluster.nodes[new].status().committed == cluster.nodes[new].status().last_index

@@ -102,10 +102,9 @@ fn commands_apply_once_across_failovers() {
             }
             has_stepped_down && attempts.iter().all(Option::is_none)
         });
-        sessions
-            .iter_mut()
-            .zip(keys)
-            .for_each(|(session, request_id)| session.acknowledge(request_id));
+        for (session, request_id) in sessions.iter_mut().zip(keys) {
+            session.acknowledge(request_id);
+        }
         proposed.extend(commands);
         let mut applied = cluster.read(leader).unwrap().commands;
         applied.sort();

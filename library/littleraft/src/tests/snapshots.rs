@@ -37,11 +37,15 @@ fn with_large_snapshot() -> Cluster {
 
 /// Proposes commands of 10 kB, and returns the numbers of those that trigger a snapshot.
 fn triggers(cluster: &mut Cluster, count: usize) -> Vec<usize> {
-    Vec::from_iter((1..=count).filter(|_| {
+    let mut numbers = Vec::new();
+    for number in 1..=count {
         let before = snapshots_taken(cluster, 0);
         cluster.propose(0, "x".repeat(10_000)).unwrap();
-        snapshots_taken(cluster, 0) > before
-    }))
+        if snapshots_taken(cluster, 0) > before {
+            numbers.push(number);
+        }
+    }
+    numbers
 }
 
 /// A snapshot is due once the log has grown by the size of the previous one.
@@ -61,11 +65,13 @@ fn snapshot_threshold_survives_a_restart() {
 fn full_restart_preserves_state() {
     let (mut cluster, leader, _) =
         <Cluster>::start_with(3, |settings| settings.config.snapshot_entries = 30);
-    let commands = Vec::from_iter((1..=100).map(|count| count.to_string()));
+    let commands: Vec<_> = (1..=100).map(|count| count.to_string()).collect();
     for (count, command) in (1..).zip(&commands) {
         assert_eq!(cluster.propose(leader, command), Ok(count));
     }
-    (0..3).for_each(|node| cluster.restart(node));
+    for node in 0..3 {
+        cluster.restart(node);
+    }
     for node in 0..3 {
         assert_eq!(cluster.read(node).unwrap().commands, commands);
     }
@@ -164,10 +170,12 @@ fn replicas_take_snapshots_at_different_indices() {
             cluster.propose(leader, "x").unwrap();
         }
         let events = cluster.nodes.iter().flat_map(|node| &node.events);
-        let mut indices = Vec::from_iter(events.filter_map(|event| match event {
-            Event::SnapshotTaken(position) => Some(position.index),
-            _ => None,
-        }));
+        let mut indices: Vec<_> = events
+            .filter_map(|event| match event {
+                Event::SnapshotTaken(position) => Some(position.index),
+                _ => None,
+            })
+            .collect();
         indices.sort();
         assert_eq!(indices.len(), 6);
         assert!(indices.is_sorted_by(|a, b| a + 3 < *b), "{indices:?}");

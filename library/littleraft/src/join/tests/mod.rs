@@ -22,7 +22,9 @@ fn member_id(id: u64) -> MemberId {
 }
 
 fn voters(count: u64) -> Vec<Member> {
-    Vec::from_iter((1..=count).map(|id| Member::voter(id, id.to_string())))
+    (1..=count)
+        .map(|id| Member::voter(id, id.to_string()))
+        .collect()
 }
 
 /// Returns the membership of a cluster whose members have all joined.
@@ -70,7 +72,8 @@ fn empty(id: u64) -> Joiner {
 
 fn idle(id: u64) -> Joiner {
     joiner(id, Data::Empty, |settings| {
-        (settings.mode, settings.members) = (Mode::Idle, Vec::new())
+        settings.mode = Mode::Idle;
+        settings.members = Vec::new();
     })
 }
 
@@ -131,7 +134,9 @@ impl Network {
             joiners: BTreeMap::new(),
             now: 0,
         };
-        joiners.into_iter().for_each(|joiner| network.start(joiner));
+        for joiner in joiners {
+            network.start(joiner);
+        }
         network
     }
 
@@ -282,7 +287,8 @@ fn interrupted_repair_follows_its_member_file_whatever_the_settings_are() {
 fn configured_cluster_id_blocks_a_bootstrap() {
     for mode in [Mode::Bootstrap, Mode::Idle] {
         let mut founder = joiner(1, Data::Empty, |settings| {
-            (settings.mode, settings.cluster) = (mode, Some(CLUSTER));
+            settings.mode = mode;
+            settings.cluster = Some(CLUSTER);
         });
         founder.initialize(voters(3));
         let mut network = Network::new([founder, empty(2), empty(3)]);
@@ -454,10 +460,15 @@ fn restored_directory_is_not_admitted_by_a_cluster_from_another_backup() {
 fn join_tries_other_addresses_only_after_two_seconds_of_silence() {
     let destinations = |joiner: &mut Joiner, now| {
         drop(poll(joiner, now));
-        Vec::from_iter(joiner.outbox.drain(..).map(|(address, _)| address))
+        joiner
+            .outbox
+            .drain(..)
+            .map(|(address, _)| address)
+            .collect::<Vec<_>>()
     };
     let mut joiner = joiner(1, Data::Empty, |settings| {
-        (settings.mode, settings.members) = (Mode::Join, Vec::new());
+        settings.mode = Mode::Join;
+        settings.members = Vec::new();
         settings.join_at = vec!["2".into()];
     });
     joiner.remember(&membership(3), "members".into(), false);

@@ -164,7 +164,9 @@ impl AddressBook {
                     .into_iter()
                     .map(|at| (*id, at)),
             );
-            missing.extend(peer.confirmed().is_none().then_some(*id));
+            if peer.confirmed().is_none() {
+                missing.push(*id);
+            }
         }
         let source = self.advertised.as_ref().unwrap_or(&self.recorded);
         // Two members may have swapped addresses.
@@ -230,21 +232,21 @@ impl AddressBook {
     /// Stores an address at which a known replica may listen. It is tested before it replaces the
     /// recorded one.
     pub(crate) fn report(&mut self, now: u64, id: MemberId, address: &str) {
-        let peer = self
-            .peers
-            .get_mut(&id)
-            .filter(|_| is_valid_address(address));
-        if peer.is_some_and(|peer| peer.report(address) && peer.confirmed().is_none()) {
+        if is_valid_address(address)
+            && let Some(peer) = self.peers.get_mut(&id)
+            && peer.report(address)
+            && peer.confirmed().is_none()
+        {
             self.schedule_round(now);
         }
     }
 
     /// Records that the transport cannot deliver messages to the current address of `id`.
     pub(crate) fn handle_unreachable(&mut self, now: u64, id: MemberId) {
-        let (Some(address), Some(peer)) = (self.route(id).cloned(), self.peers.get_mut(&id)) else {
-            return;
-        };
-        if peer.fail(&address) {
+        if let Some(peer) = self.peers.get_mut(&id)
+            && let Some(address) = peer.route().cloned()
+            && peer.fail(&address)
+        {
             self.schedule_round(now);
         }
     }
@@ -252,24 +254,27 @@ impl AddressBook {
     /// Starts the next round now, or after the minimum interval if rounds are already frequent.
     fn schedule_round(&mut self, now: u64) {
         let is_frequent = self.next_round.is_some() && !self.intervals.is_at_limit();
-        let soon = now + u64::from(is_frequent) * INTERVAL_MIN.as_nanos() as u64;
+        let soon = if is_frequent {
+            now + INTERVAL_MIN.as_nanos() as u64
+        } else {
+            now
+        };
         self.next_round = Some(self.next_round.map_or(soon, |at| at.min(soon)));
         self.intervals = Backoff::new(INTERVAL_MIN, PING_INTERVAL);
     }
 
+    /// Forgets the non-members with the oldest pings, until the rest are within the limit.
     fn limit_non_members(&mut self) {
-        loop {
-            let non_members = self
-                .peers
-                .iter()
-                .filter(|(_, peer)| peer.recorded().is_none());
-            let oldest = non_members
-                .clone()
-                .min_by_key(|(_, peer)| peer.last_contact);
-            match oldest.filter(|_| non_members.count() > NON_MEMBERS_MAX) {
-                Some((&id, _)) => drop(self.peers.remove(&id)),
-                None => return,
-            }
+        while self.non_members().count() > NON_MEMBERS_MAX
+            && let Some((&oldest, _)) = self.non_members().min_by_key(|(_, peer)| peer.last_contact)
+        {
+            self.peers.remove(&oldest);
         }
+    }
+
+    fn non_members(&self) -> impl Iterator<Item = (&MemberId, &Peer)> {
+        self.peers
+            .iter()
+            .filter(|(_, peer)| peer.recorded().is_none())
     }
 }

@@ -58,12 +58,9 @@ impl Peer {
 
     /// Returns the best address at which the replica responds.
     pub(super) fn confirmed(&self) -> Option<&Arc<str>> {
-        Some(
-            &self
-                .candidates()
-                .find(|candidate| candidate.is_confirmed())?
-                .address,
-        )
+        self.candidates()
+            .find(|candidate| candidate.is_confirmed())
+            .map(|candidate| &candidate.address)
     }
 
     /// Returns the address to send messages to. If all have failed, that is the one that last
@@ -127,10 +124,12 @@ impl Peer {
 
     /// Records that the replica is not at `address`. Returns whether the state has changed.
     pub(super) fn fail(&mut self, address: &str) -> bool {
-        let candidate = self.candidate(address);
-        candidate.is_some_and(|candidate| {
-            std::mem::replace(&mut candidate.state, State::Failed) != State::Failed
-        })
+        let Some(candidate) = self.candidate(address) else {
+            return false;
+        };
+        let has_changed = candidate.state != State::Failed;
+        candidate.state = State::Failed;
+        has_changed
     }
 
     /// Returns the addresses to ping now. An address is tested only after all preferred ones have

@@ -59,7 +59,8 @@ impl Network {
         let mut all = Vec::new();
         for _ in 0..100 {
             let now = self.now;
-            for address in Vec::from_iter(self.books.keys().cloned()) {
+            let addresses: Vec<_> = self.books.keys().cloned().collect();
+            for address in addresses {
                 let book = self.book(&address);
                 if book.deadline().is_some_and(|at| at <= now) {
                     for (_, ping) in book.begin_round(now, TIMEOUT) {
@@ -83,9 +84,9 @@ impl Network {
         let found = target.handle_ping(now, from, ping);
         let source = self.book(&ping.source);
         source.handle_pong(now, Some(id), &ping.target);
-        found
-            .iter()
-            .for_each(|(id, at)| source.report(now, *id, at));
+        for (id, address) in &found {
+            source.report(now, *id, address);
+        }
     }
 }
 

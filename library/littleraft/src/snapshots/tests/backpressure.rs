@@ -73,7 +73,7 @@ fn check_chunk(source: &mut Source, number: usize) {
 fn chunks_are_contiguous_and_only_the_last_is_marked() {
     let env = on_threads();
     for bytes in [0, 1, 9, 10, 11, 35] {
-        let view = Vec::from_iter(0..bytes);
+        let view: Vec<u8> = (0..bytes).collect();
         let mut source =
             Source::from_view(view.clone(), snapshot_at(9, 1), 1, 10, &env.workers).unwrap();
         let mut received = Vec::new();
