@@ -20,7 +20,7 @@ guides! {
     state_machine "state-machine.md" "How to implement [`StateMachine`](crate::StateMachine)."
     requests "requests.md" "How to send requests to a [`Replica`](crate::Replica)."
     testing "testing.md" "How to test an application under faults, on virtual time."
-    operations "operations.md" "How to deploy replicas, and monitor their [`status`](crate::status)."
+    operations "operations.md" "How to deploy replicas and monitor their [`status`](crate::status)."
     administration "administration.md" "How to operate a service with `littleraft-admin`."
     membership "membership.md" "How to change the [`membership`](crate::membership) of a cluster."
     recovery "recovery.md" "How to replace a disk, restore a backup and recover from quorum loss."

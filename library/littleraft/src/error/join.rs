@@ -58,7 +58,7 @@ pub enum JoinError {
          healthy member, or stop that host to bootstrap a new cluster"
     )]
     ExistingCluster(String),
-    /// A sole initial member waits for about two seconds, in case its cluster has grown.
+    /// A sole initial member waits for a ping, in case its cluster has grown.
     #[error("waiting briefly for members of an existing cluster")]
     SoleMember,
     /// The state machine has data but no log, which is never the initial state of a new cluster.
@@ -70,7 +70,7 @@ pub enum JoinError {
     /// The application's check before a bootstrap has failed, for this reason.
     #[error("not bootstrapping a new cluster, because {0}")]
     Check(String),
-    /// A repair is delayed, because the previous one was recent.
+    /// A repair waits for the end of the backoff after the previous one.
     #[error("the previous repair was less than a minute ago")]
     Backoff,
 }

@@ -113,8 +113,8 @@ impl Joiner {
         }
     }
 
-    /// Lets the result of the application's check expire. The check may block, so its lifetime
-    /// starts at the first call after it.
+    /// Discards the cached result of the application's check once it has expired. The check may
+    /// block, so the lifetime starts at the first call of this method after the check.
     pub(crate) fn expire_check(&mut self, now: u64) {
         let checked = &mut self.bootstrap.checked;
         checked.take_if(|check| now >= *check.expires_at.get_or_insert(now + CHECK_LIFETIME));
@@ -182,7 +182,7 @@ impl Joiner {
     pub(super) fn try_bootstrap(&mut self, now: u64) -> Option<Result<Membership, JoinError>> {
         let founder = self.bootstrap.founder()?;
         let first = self.first_membership().map_err(|error| match error {
-            // The same obstacle may block all members, and each must then name it.
+            // Prefer this replica's own reason, because the peer may be blocked by the same one.
             JoinError::Rejected {
                 reason: JoinRejection::NotReady,
                 ..
@@ -241,7 +241,8 @@ impl Joiner {
         let Some(reply) = self.replies.get(&id) else {
             return Ok(None);
         };
-        // The founder has the initial state. Another member need not have it, but no other one.
+        // The founder supplies the initial state, so each other member must expect either the same
+        // state or none.
         let is_compatible = |state: Option<u64>| {
             !self.is_founder() || state.is_none() || state == self.initial_state()
         };

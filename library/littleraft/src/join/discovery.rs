@@ -62,7 +62,8 @@ impl Joiner {
         }
     }
 
-    /// A replica whose requests name a cluster may send them anywhere.
+    /// Returns whether join requests may be sent to a cluster with these hashes. That is always
+    /// safe if the requests contain a cluster id, because any other cluster rejects them.
     fn may_follow(&self, settings_hash: u64, address_hashes: &[u64]) -> bool {
         self.cluster() != 0 || self.settings.is_related(settings_hash, address_hashes)
     }

@@ -72,7 +72,7 @@ pub(crate) struct Joiner {
     /// The replica and its new data directory.
     pub id: MemberId,
     pub(super) is_witness: bool,
-    /// A random number that replies repeat, so that none from before this start counts.
+    /// A random id that each reply echoes, so that replies to an earlier process are ignored.
     process: u64,
     /// What the replica has on its disk.
     pub data: Data,
@@ -132,8 +132,8 @@ impl Joiner {
         self.first_round = until;
     }
 
-    /// Returns the only cluster that this replica may enter, or zero. Data never selects a cluster,
-    /// but it is only ever replaced by the one that it came from.
+    /// Returns the id of the only cluster that this replica may enter, or zero if it may enter any.
+    /// A replica with data of a cluster may only enter that one, because joining replaces the data.
     pub(crate) fn cluster(&self) -> u64 {
         match &self.data {
             Data::Empty | Data::Unreplicated => self.settings.cluster.unwrap_or(0),
@@ -241,7 +241,7 @@ impl Joiner {
             }
             (Some(Ok(first)), _) => return Ok(Decision::Founded(first)),
             (_, Some((by, reason))) if reason.is_permanent() => JoinError::Rejected { by, reason },
-            // The check may advise a restore, but a rejecting peer may have the data.
+            // The check's message may advise a restore, which is wrong if that peer has the data.
             (Some(Err(JoinError::Check(_))), Some((by, reason))) => {
                 JoinError::Rejected { by, reason }
             }

@@ -98,7 +98,10 @@ impl<M: RawStateMachine> Lifecycle<M> {
         {
             match repairer.drop_corrupt_prefix(machine) {
                 Ok(true) => {
-                    tracing::warn!(%id, "dropped corrupt entries that were already applied: {cause}");
+                    tracing::warn!(
+                        %id,
+                        "dropped corrupt entries that were already applied: {cause}"
+                    );
                     return Ok(());
                 }
                 Ok(false) => {}

@@ -1,4 +1,4 @@
-//! Prevents needless elections after the driver thread was delayed.
+//! Prevents needless elections after the Raft thread was delayed.
 
 use littleraft_core::{Now, Raft, State};
 

@@ -46,7 +46,7 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    /// The configured members' addresses are tried if the recorded ones fail.
+    /// Starts with the addresses in the membership. Those in `settings` are tried if they fail.
     pub(crate) fn new(
         core: &Core,
         settings: &Settings,
@@ -309,7 +309,8 @@ impl Peers {
         self.handle_failure(core, member, PeerFailure::Rejected(reason.into()));
     }
 
-    /// The others need a quorum that is caught up, and one member that is eligible to lead.
+    /// Updates `others_form_majority`, which requires a quorum of other members that are caught up,
+    /// one of which may lead.
     fn update_majority(&mut self, raft: &Raft) {
         let members = raft.membership();
         let is_ready = |id| self.addresses.is_caught_up(id);

@@ -173,7 +173,7 @@ impl Repairer {
         }
     }
 
-    /// Returns the path of the inner copy, if another kind of file is in its place.
+    /// Returns the path of the inner copy if an unrelated file, which lacks the header, is there.
     pub(super) fn foreign_inner_copy(&self) -> Option<PathBuf> {
         let start = self.disk.read_file(&self.inner_path(), HEADER.len()).ok()?;
         (start != HEADER).then(|| self.inner_path())

@@ -3,9 +3,9 @@
 //! 1. Corruption fails the start, or stops the member. If only data for other members is
 //!    unreadable, the member first keeps serving until the others form a majority
 //!    (`Node::stop_for_repair`).
-//! 2. `Lifecycle::live` calls `repair` (`lifecycle/repairing.rs`), which asks to join with a new
-//!    directory id. It repeats that request like any new replica (`lifecycle/joining.rs`). The
-//!    member file supplies the cluster and the addresses that the corrupt log cannot.
+//! 2. `Lifecycle::repair` (`lifecycle/repairing.rs`) sends a join request with a new directory id,
+//!    and repeats it like any new replica (`lifecycle/joining.rs`). The cluster id and the
+//!    addresses come from the member file, because the log may be unreadable.
 //! 3. The leader adds the new directory as a learner (`peers/admission.rs`).
 //! 4. Only once that is committed does the replica move its data aside (`quarantine.rs`), because
 //!    such a leader has all committed entries. It then starts again, empty.

@@ -108,8 +108,8 @@ impl Sessions {
         }
     }
 
-    /// Records that the entry at `index` is an attempt to apply a session command. Returns the
-    /// cached response for a retry, or `None` for the first attempt.
+    /// Records that the entry at `index` is an attempt to apply a session command. Returns `None`
+    /// for the first attempt. For a retry, returns `Some` with the response, if it is still cached.
     ///
     /// # Errors
     ///

@@ -127,8 +127,8 @@ impl Compaction {
         self.compact_to(self.compacted.max(index));
     }
 
-    /// Returns the index up to which the log should be compacted now, if enough entries can be
-    /// removed.
+    /// Returns the index up to which the log must be compacted now, if enough entries can be
+    /// removed. Each index is returned only once.
     ///
     /// Entries that a follower needs to catch up are retained, up to a size limit. Otherwise, the
     /// log could be compacted again during each snapshot transfer, and the follower would need one

@@ -54,7 +54,7 @@ pub(super) struct SnapshotSender<M: RawStateMachine> {
     pub(super) workers: Workers,
     pub(super) chunk_bytes: usize,
     pub(super) bytes_per_second: u64,
-    /// The time that the chunks so far have used up, at that rate.
+    /// The monotonic time at which the rate limit allows the next chunk.
     pub(super) busy_until: Cell<u64>,
 }
 
@@ -256,8 +256,8 @@ impl<M: RawStateMachine> SnapshotSender<M> {
         TransferOutcome::Received
     }
 
-    /// Waits until the entries after `position` have been compacted, or the follower has stayed
-    /// away.
+    /// Waits until the entries after `position` have been compacted, or the follower has been
+    /// unreachable for [`RESUME_TIMEOUT`].
     async fn until_obsolete(&self, to: MemberId, position: LogId) -> TransferOutcome {
         loop {
             let needed = self.core.until(|core| needed_index(core, to));

@@ -29,8 +29,8 @@ pub struct Status {
     /// A counter that increases whenever leadership, membership, timing or an error changes, but
     /// not when only the indices or the state of the network change.
     pub revision: u64,
-    /// The cluster time, which is approximately the `Context::time` of a
-    /// command proposed now. It can differ from the date for a long time after a clock was wrong.
+    /// The cluster time, which is approximately the `Context::time` of a command proposed now. It
+    /// can differ from the date for a long time after a clock was wrong.
     pub time: SystemTime,
     /// The replica's Raft state, such as leader, follower or candidate.
     pub state: State,
@@ -52,8 +52,8 @@ pub struct Status {
     pub applied: u64,
     /// The term of the last applied entry. It may briefly lag behind [`applied`](Self::applied).
     pub applied_term: u64,
-    /// The last index at which the state machine's digest matched
-    /// the digests of a majority of the replicas, or 0 if there has been no match since startup.
+    /// The last index at which the state machine's digest matched the digests of a majority of the
+    /// replicas, or 0 if there has been no match since startup.
     pub last_matching_digest: u64,
     /// The last comparison since startup in which another replica had a different digest. It
     /// remains set after the digests agree again, because wrong results may have been served in
@@ -113,13 +113,11 @@ pub struct Status {
     pub stopped: Option<StopReason>,
 }
 
-/// An I/O error from the state machine that has paused the application of
-/// entries.
+/// An I/O error from the state machine that has paused the application of entries.
 ///
 /// The replica keeps replicating and voting, but its reads wait and may time out. A leader
 /// transfers leadership or, if no other replica is eligible, rejects proposals with
-/// `DiskFull` or
-/// `ApplyPaused`, depending on the error.
+/// `DiskFull` or `ApplyPaused`, depending on the error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("applying is paused at index {index} until a retry succeeds: {message}")]
 #[non_exhaustive]
@@ -158,7 +156,7 @@ pub struct Follower {
     pub snapshot_bytes: u64,
     /// Whether the follower lacks entries, and has made no progress for five election timeouts.
     pub is_stalled: bool,
-    /// The minimum round-trip time to the follower during the last second.
+    /// The latest round-trip time to the follower, which is measured about once per second.
     pub round_trip: Option<Duration>,
 }
 

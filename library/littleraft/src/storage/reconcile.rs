@@ -119,8 +119,8 @@ fn check_same_cluster(at: &SnapshotMeta, storage: &Storage) -> Result<(), StartE
 /// applied entry.
 ///
 /// A replica applies an entry only after syncing it to its own log, so this situation is valid only
-/// if the state came from a snapshot. Otherwise, the log has
-/// lost that entry, and possibly later entries and a vote as well, so the replica must not vote.
+/// if the state came from a snapshot. Otherwise, the log has lost that entry, and possibly later
+/// entries and a vote as well, so the replica must not vote.
 fn check_no_entries_lost(at: &SnapshotMeta, storage: &Storage) -> Result<(), StorageError> {
     let log = &storage.restored;
     let newest_snapshot = storage.snapshot.as_ref();

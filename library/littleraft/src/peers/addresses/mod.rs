@@ -30,8 +30,8 @@ use self::peer::Peer;
 use crate::identity::{is_same_address, is_valid_address};
 use crate::time::{Backoff, PING_INTERVAL};
 
-/// The interval between two rounds of pings. It starts at the minimum after a change, and doubles
-/// for as long as a member does not respond.
+/// The interval between two rounds of pings after a change. While a member does not respond, the
+/// interval doubles, up to [`PING_INTERVAL`].
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// The maximum number of replicas outside the membership whose addresses are kept.
 const NON_MEMBERS_MAX: usize = 256;
