@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn dropped_answer_resolves_its_pending() {
+    fn dropped_responder_resolves_its_pending() {
         let (responder, pending) = Responder::<u8, Dropped>::new();
         drop(responder);
         assert_eq!(pending.wait(), Err(Dropped));

@@ -172,17 +172,17 @@ pub(crate) fn is_intact(checksum: u32) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::io::Cursor;
 
-    /// A state machine that stores the bytes it is restored from.
-    #[derive(Default)]
-    struct Copy(Vec<u8>);
-
+    use super::*;
     use crate::Context;
     use crate::raw::{Encoding, InMemory};
 
-    impl RawStateMachine for Copy {
+    /// A state machine that stores the bytes it is restored from.
+    #[derive(Default)]
+    struct Buffer(Vec<u8>);
+
+    impl RawStateMachine for Buffer {
         type Kind = InMemory;
         type Command = Bytes;
         type Response = ();
@@ -221,7 +221,7 @@ mod tests {
     }
 
     fn read_back(stream: Vec<u8>) -> io::Result<(Vec<u8>, Sessions)> {
-        let mut machine = Copy::default();
+        let mut machine = Buffer::default();
         let sessions = restore(&mut machine, Box::new(Cursor::new(stream)))?;
         Ok((machine.0, sessions))
     }
@@ -282,7 +282,7 @@ mod tests {
     #[test]
     fn interrupted_read_does_not_alter_the_state() {
         for stream in failing_streams(io::ErrorKind::Interrupted) {
-            let mut machine = Copy::default();
+            let mut machine = Buffer::default();
             restore(&mut machine, stream).expect("interrupted read should be retried");
             assert_eq!(machine.0, b"some state");
         }

@@ -92,7 +92,7 @@ fn cluster_overloaded_through_all_replicas_keeps_its_throughput() {
 
 /// Returns an idle cluster and its leader. The state machines are slow, and each replica has
 /// already measured its apply rate.
-fn measured() -> (Cluster, usize) {
+fn start_with_measured_rate() -> (Cluster, usize) {
     let (mut cluster, leader, _) = Cluster::start();
     cluster.set_cost(COST);
     let proposals = burst(&mut cluster, leader, CAPACITY);
@@ -102,7 +102,7 @@ fn measured() -> (Cluster, usize) {
 
 #[test]
 fn uncommitted_proposals_count_as_backlog() {
-    let (mut cluster, leader) = measured();
+    let (mut cluster, leader) = start_with_measured_rate();
     let follower = (leader + 1) % 3;
     let mut proposals = burst(&mut cluster, follower, 10 * CAPACITY);
     cluster.pass(TICK);
@@ -118,7 +118,7 @@ fn uncommitted_proposals_count_as_backlog() {
 
 #[test]
 fn membership_change_is_exempt_from_backpressure() {
-    let (mut cluster, leader) = measured();
+    let (mut cluster, leader) = start_with_measured_rate();
     let last = burst(&mut cluster, leader, 10 * CAPACITY).split_off(10 * CAPACITY - 1);
     let version = cluster.nodes[leader].status().membership().version;
     let _change = cluster.nodes[leader].change(Change::SetAddress(ReplicaId(1), "moved".into()));
@@ -129,7 +129,7 @@ fn membership_change_is_exempt_from_backpressure() {
 
 #[test]
 fn estimate_recovers_when_the_state_machine_speeds_up() {
-    let (mut cluster, leader) = measured();
+    let (mut cluster, leader) = start_with_measured_rate();
     cluster.set_cost(Duration::ZERO);
     for _ in 0..4 {
         drop(burst(&mut cluster, leader, 100));
@@ -218,7 +218,7 @@ fn reads_cannot_starve_a_slow_batch() {
 /// The reads take a tenth of the applier's time, and the applier is never idle.
 #[test]
 fn write_overload_does_not_exhaust_the_read_budget() {
-    let (mut cluster, leader) = measured();
+    let (mut cluster, leader) = start_with_measured_rate();
     cluster.nodes[leader]
         .tasks
         .host

@@ -9,7 +9,7 @@ use crate::host::TaskKind;
 use crate::proposal::ProposeOptions;
 
 /// Returns a cluster whose leader has just appended a command, but cannot sync it.
-fn collecting() -> (Cluster, usize, usize) {
+fn start_collecting() -> (Cluster, usize, usize) {
     let (mut cluster, leader, follower) = Cluster::start();
     let node = &mut cluster.nodes[leader];
     node.tasks.hold(TaskKind::Log);
@@ -27,7 +27,7 @@ fn append(node: &mut Node, command: &str) -> u64 {
 
 #[test]
 fn only_a_large_command_wakes_a_collecting_leader() {
-    let (mut cluster, leader, _) = collecting();
+    let (mut cluster, leader, _) = start_collecting();
     let node = &mut cluster.nodes[leader];
     assert_eq!(append(node, "small"), 0);
     assert_eq!(node.tasks.host.observed().steps, 0);
@@ -36,7 +36,7 @@ fn only_a_large_command_wakes_a_collecting_leader() {
 
 #[test]
 fn end_of_a_batch_wakes_the_leader() {
-    let (mut cluster, leader, _) = collecting();
+    let (mut cluster, leader, _) = start_collecting();
     let node = &mut cluster.nodes[leader];
     let last = node.status().last_index;
     assert_eq!(append(node, "second"), 0);
@@ -48,7 +48,7 @@ fn end_of_a_batch_wakes_the_leader() {
 
 #[test]
 fn commands_wake_a_replica_that_was_repaired_while_collecting() {
-    let (mut cluster, old, _) = collecting();
+    let (mut cluster, old, _) = start_collecting();
     cluster.nodes[old]
         .replica
         .report_corruption(|_| Err(io::ErrorKind::InvalidData.into()));
@@ -62,7 +62,7 @@ fn commands_wake_a_replica_that_was_repaired_while_collecting() {
 
 #[test]
 fn transfer_does_not_overtake_collected_commands() {
-    let (mut cluster, leader, follower) = collecting();
+    let (mut cluster, leader, follower) = start_collecting();
     let node = &mut cluster.nodes[leader];
     let options = ProposeOptions::new().in_term(node.status().term);
     let second = node.replica.propose_with("second".into(), options);
@@ -75,7 +75,7 @@ fn transfer_does_not_overtake_collected_commands() {
 
 #[test]
 fn stop_does_not_overtake_collected_commands() {
-    let (mut cluster, leader, follower) = collecting();
+    let (mut cluster, leader, follower) = start_collecting();
     let node = &mut cluster.nodes[leader];
     drop(node.propose("second"));
     let stop = node.replica.stop();

@@ -13,7 +13,7 @@ use crate::proposal::ProposeOptions;
 use crate::{Builder, Pending, Replica};
 
 /// Returns a replica whose only peer never replies.
-fn waiting() -> Node {
+fn start_waiting() -> Node {
     start(Replica::builder(1).members([(1, "1"), (2, "2")]))
 }
 
@@ -39,7 +39,7 @@ fn propose(node: &Node, seconds: Option<u64>) -> Pending<Committed<usize>, Propo
 
 #[test]
 fn each_request_fails_at_its_deadline() {
-    let mut node = waiting();
+    let mut node = start_waiting();
     let [endless, default, short] =
         [Some(u64::MAX), None, Some(1)].map(|seconds| propose(&node, seconds));
     node.run();
@@ -85,7 +85,7 @@ fn member_receives_requests_in_order_with_their_remaining_time() {
 #[test]
 fn requests_beyond_the_limits_are_rejected() {
     for (count, bytes) in [(15, 0), (1, 4_000)] {
-        let mut node = waiting();
+        let mut node = start_waiting();
         assert!((0..count).all(|_| !node.propose("x".repeat(bytes)).is_ready()));
         node.run();
         assert_eq!(outcome(node.propose("")), Err(Unavailable::Busy.into()));
@@ -96,7 +96,7 @@ fn requests_beyond_the_limits_are_rejected() {
 
 #[test]
 fn last_error_of_the_transport_is_reported() {
-    let mut founder = waiting();
+    let mut founder = start_waiting();
     let mut joiner = start(Replica::builder(1).address("1").join(["2"]));
     for node in [&mut founder, &mut joiner] {
         node.run();

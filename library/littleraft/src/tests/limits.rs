@@ -44,8 +44,9 @@ fn leader_queries_beyond_the_byte_limit_are_rejected() {
 fn piled_up_reads_do_not_block_a_leadership_transfer() {
     let (mut cluster, leader, follower) = Cluster::start();
     let replica = &cluster.nodes[leader].replica;
-    while !replica.read(|_| ()).is_ready() {}
-    while !replica.read_stale(|_| ()).is_ready() {}
+    // The replica is not running, so a read is only ready if it has exceeded the limit.
+    assert!((0..=1 << 16).any(|_| replica.read(|_| ()).is_ready()));
+    assert!((0..=1 << 16).any(|_| replica.read_stale(|_| ()).is_ready()));
     let transfer = replica.transfer_leadership(Some(id(follower)));
     assert_eq!(cluster.wait(transfer), Ok(id(follower)));
 }

@@ -193,7 +193,7 @@ fn set_metadata(text: &str) -> Change {
 
 /// The change times out with the same error even if each response takes a third of a second.
 #[test]
-fn blocked_change_times_out_as_under_way() {
+fn blocked_change_fails_with_change_in_progress() {
     // A leader steps down after five election timeouts without progress.
     let (mut cluster, leader, follower) =
         <Cluster>::start_with(3, |settings| settings.timing.election = 2 * SECOND);
@@ -211,7 +211,9 @@ fn blocked_change_times_out_as_under_way() {
     let pending = cluster.nodes[follower].change_with([set_metadata("second")], |change| {
         change.timeout = 8 * SECOND
     });
-    cluster.pass(7 * SECOND - 50 * TICK);
+    // The retries end one second before the timeout, which leaves time for the last response.
+    let last_attempt = 7 * SECOND;
+    cluster.pass(last_attempt - 50 * TICK);
     assert!(!pending.is_ready(), "the change should be retried");
     let error = cluster.wait(pending).unwrap_err();
     assert_eq!(error, Unavailable::ChangeInProgress.into());
@@ -288,7 +290,8 @@ fn conditional_self_removal_does_not_claim_another_removal() {
     assert_eq!(outcome(own), Err(MembersError::Unknown));
 }
 
-/// Returns a ping that stops the founder in the middle of a step, as a duplicate of its cluster.
+/// Returns a ping from another cluster with the founder's settings. It makes the founder stop with
+/// `ClusterConflict` before it has processed the outputs of the current step.
 fn conflicting_ping(founder: &Node) -> Message {
     let ping = Ping {
         source: voter(1).address,
@@ -305,10 +308,10 @@ fn conflicting_ping(founder: &Node) -> Message {
     }
 }
 
-/// The step commits the change and an entry of a later term. Without its receipt, the change would
-/// appear to be lost.
+/// The founder's last step commits both its change and an entry of a later term, but ends before
+/// the request learns the position of its entry. The request must not report the change as lost.
 #[test]
-fn interrupted_last_step_decides_no_change() {
+fn stop_during_a_step_leaves_the_change_unknown() {
     let (mut cluster, founder, _) = <Cluster>::start_with(1, |_| {});
     let mut add_voter = || {
         let node = cluster.add_node();

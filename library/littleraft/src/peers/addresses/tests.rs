@@ -161,7 +161,7 @@ fn silent_member_is_pinged_once_per_second() {
 }
 
 #[test]
-fn least_recent_guest_is_evicted() {
+fn least_recent_non_member_is_evicted() {
     let mut network = Network::with(&[(1, "a")]);
     for id in 10..=10 + NON_MEMBERS_MAX as u64 {
         let ping = Ping {

@@ -38,7 +38,7 @@ impl Receiver {
         }
     }
 
-    fn take(&mut self, from: MemberId, chunk: InstallSnapshot) -> SnapshotOutcome {
+    fn deliver(&mut self, from: MemberId, chunk: InstallSnapshot) -> SnapshotOutcome {
         if self.chunks.is_closed() {
             let (sender, chunks) = mpsc::channel(1);
             self.chunks = sender;
@@ -120,15 +120,15 @@ fn received_snapshot_is_intact_or_absent() {
         let mut bad = intact.clone();
         bad[offset] ^= 1;
         let content = Content::Streamed(offset as u64);
-        receiver.take(LEADER, chunk(content, &bad, 0..9));
-        let outcome = receiver.take(LEADER, chunk(content, &bad, 9..bad.len()));
+        receiver.deliver(LEADER, chunk(content, &bad, 0..9));
+        let outcome = receiver.deliver(LEADER, chunk(content, &bad, 9..bad.len()));
         assert_eq!(outcome, SnapshotOutcome::Rejected, "byte {offset}");
         assert_eq!(receiver.received(), None, "byte {offset}");
     }
     let content = stored(&intact);
-    receiver.take(LEADER, chunk(content, &intact, 0..9));
-    let outcome = receiver.take(LEADER, chunk(content, &intact, 9..intact.len()));
-    assert!(outcome == SnapshotOutcome::Received);
+    receiver.deliver(LEADER, chunk(content, &intact, 0..9));
+    let outcome = receiver.deliver(LEADER, chunk(content, &intact, 9..intact.len()));
+    assert_eq!(outcome, SnapshotOutcome::Received);
     assert_eq!(receiver.received(), Some(intact));
 }
 
@@ -137,13 +137,13 @@ fn stored_snapshot_can_be_resumed_by_another_sender() {
     let mut receiver = Receiver::new();
     let stream = intact_stream("a state");
     let content = stored(&stream);
-    receiver.take(LEADER, chunk(content, &stream, 0..9));
+    receiver.deliver(LEADER, chunk(content, &stream, 0..9));
     let rest = chunk(content, &stream, 9..stream.len());
     let other = InstallSnapshot { rpc_id: 77, ..rest };
-    let outcome = receiver.take(NEXT_LEADER, probe(&other));
+    let outcome = receiver.deliver(NEXT_LEADER, probe(&other));
     assert_eq!(outcome, SnapshotOutcome::NextOffset(9));
-    let outcome = receiver.take(NEXT_LEADER, other);
-    assert!(outcome == SnapshotOutcome::Received);
+    let outcome = receiver.deliver(NEXT_LEADER, other);
+    assert_eq!(outcome, SnapshotOutcome::Received);
     assert_eq!(receiver.received(), Some(stream));
 }
 
@@ -162,7 +162,7 @@ fn chunks_of_different_snapshots_are_never_mixed() {
         base: members,
         ..chunk(stored(&one), &two, 9..two.len())
     };
-    for (what, from, other) in [
+    for (case, from, other) in [
         ("stored", LEADER, chunk(stored(&two), &two, 9..two.len())),
         (
             "streamed",
@@ -172,31 +172,31 @@ fn chunks_of_different_snapshots_are_never_mixed() {
         ("other membership", LEADER, with_other_members),
     ] {
         let mut receiver = Receiver::new();
-        receiver.take(LEADER, chunk(stored(&one), &one, 0..9));
-        let outcome = receiver.take(from, other.clone());
+        receiver.deliver(LEADER, chunk(stored(&one), &one, 0..9));
+        let outcome = receiver.deliver(from, other.clone());
         assert_eq!(
             outcome,
             SnapshotOutcome::NextOffset(0),
-            "{what}: the second snapshot should be empty"
+            "{case}: the second snapshot should be empty"
         );
         let rest = chunk(stored(&one), &one, 9..one.len());
-        let outcome = receiver.take(LEADER, probe(&rest));
+        let outcome = receiver.deliver(LEADER, probe(&rest));
         assert_eq!(
             outcome,
             SnapshotOutcome::NextOffset(9),
-            "{what}: the first snapshot should be kept"
+            "{case}: the first snapshot should be kept"
         );
-        let outcome = receiver.take(from, probe(&other));
+        let outcome = receiver.deliver(from, probe(&other));
         assert_eq!(
             outcome,
             SnapshotOutcome::NextOffset(0),
-            "{what}: the second snapshot should start"
+            "{case}: the second snapshot should start"
         );
-        let outcome = receiver.take(LEADER, rest);
+        let outcome = receiver.deliver(LEADER, rest);
         assert_eq!(
             outcome,
             SnapshotOutcome::NextOffset(0),
-            "{what}: the first snapshot should be discarded"
+            "{case}: the first snapshot should be discarded"
         );
         assert_eq!(receiver.received(), None);
     }
@@ -207,11 +207,11 @@ fn streamed_snapshot_can_only_be_resumed_by_its_sender() {
     let mut receiver = Receiver::new();
     let stream = intact_stream("a state");
     let content = Content::Streamed(1);
-    receiver.take(LEADER, chunk(content, &stream, 0..9));
+    receiver.deliver(LEADER, chunk(content, &stream, 0..9));
     let rest = chunk(content, &stream, 9..stream.len());
-    let outcome = receiver.take(LEADER, probe(&rest));
+    let outcome = receiver.deliver(LEADER, probe(&rest));
     assert_eq!(outcome, SnapshotOutcome::NextOffset(9));
-    let outcome = receiver.take(NEXT_LEADER, probe(&rest));
+    let outcome = receiver.deliver(NEXT_LEADER, probe(&rest));
     assert_eq!(outcome, SnapshotOutcome::NextOffset(0));
 }
 
@@ -220,25 +220,28 @@ fn invalid_chunks_are_rejected() {
     let mut receiver = Receiver::new();
     let stream = intact_stream("a state");
     let content = stored(&stream);
-    receiver.take(LEADER, chunk(content, &stream, 0..9));
+    receiver.deliver(LEADER, chunk(content, &stream, 0..9));
     let beyond = InstallSnapshot {
         offset: u64::MAX,
         ..chunk(content, &stream, 9..stream.len())
     };
     assert_eq!(
-        receiver.take(LEADER, beyond),
+        receiver.deliver(LEADER, beyond),
         SnapshotOutcome::NextOffset(9)
     );
     let too_long = InstallSnapshot {
         offset: 9,
         ..chunk(content, &stream, 0..stream.len())
     };
-    assert_eq!(receiver.take(LEADER, too_long), SnapshotOutcome::Rejected);
+    assert_eq!(
+        receiver.deliver(LEADER, too_long),
+        SnapshotOutcome::Rejected
+    );
     let endless = Content::File {
         length: u64::MAX,
         checksum: 7,
     };
-    let outcome = receiver.take(LEADER, chunk(endless, &stream, 0..9));
+    let outcome = receiver.deliver(LEADER, chunk(endless, &stream, 0..9));
     assert_eq!(
         outcome,
         SnapshotOutcome::NextOffset(9),
@@ -257,7 +260,7 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
         (false, SnapshotOutcome::Received),
     ] {
         assert_eq!(
-            receiver.take(LEADER, first.clone()),
+            receiver.deliver(LEADER, first.clone()),
             SnapshotOutcome::NextOffset(9)
         );
         receiver.env.tasks.crash();
@@ -266,12 +269,12 @@ fn partial_snapshot_is_resumed_unless_corrupt() {
         }
         receiver.env = receiver.env.restart();
         assert_eq!(
-            receiver.take(NEXT_LEADER, probe(&rest)),
+            receiver.deliver(NEXT_LEADER, probe(&rest)),
             SnapshotOutcome::NextOffset(9)
         );
-        assert_eq!(receiver.take(NEXT_LEADER, rest.clone()), expected);
+        assert_eq!(receiver.deliver(NEXT_LEADER, rest.clone()), expected);
         assert_eq!(
-            receiver.take(NEXT_LEADER, probe(&rest)),
+            receiver.deliver(NEXT_LEADER, probe(&rest)),
             SnapshotOutcome::NextOffset(0),
             "no partial snapshot should remain"
         );

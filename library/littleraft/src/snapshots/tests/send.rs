@@ -145,7 +145,7 @@ fn duplicate_replies_are_ignored() {
 }
 
 #[test]
-fn late_reply_of_an_earlier_snapshot() {
+fn late_reply_to_an_earlier_snapshot_is_ignored() {
     let mut leader = Leader::sending();
     let earlier = leader.rpc_id;
     leader.reply(Received);
@@ -195,7 +195,7 @@ fn snapshot_continues_an_interrupted_one() {
 }
 
 #[test]
-fn receiver_loses_its_chunks() {
+fn transfer_restarts_if_the_receiver_loses_its_chunks() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(NextOffset(4)), "chunk at 4");
     assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
@@ -204,7 +204,7 @@ fn receiver_loses_its_chunks() {
 
 /// When the follower restarts during a transfer, the leader first probes the follower's log again.
 #[test]
-fn receiver_restarts_in_the_middle() {
+fn transfer_resumes_after_the_receiver_restarts() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
     leader.disconnect();
@@ -359,7 +359,10 @@ fn log_is_retained_until_a_snapshot_stalls_for_a_minute() {
 fn snapshot_is_released_even_if_the_last_reply_is_lost() {
     let (mut cluster, leader, follower) = Cluster::start();
     cluster.restart_after_compaction(follower);
-    cluster.drop_messages(|message| matches!(&message.body, Body::InstallSnapshotReply(reply) if reply.outcome == Received));
+    cluster.drop_messages(|message| match &message.body {
+        Body::InstallSnapshotReply(reply) => reply.outcome == Received,
+        _ => false,
+    });
     assert_eq!(cluster.read(follower).unwrap().snapshots_restored, 1);
     cluster.pass(SECOND);
     let tasks = cluster.nodes[leader].tasks.kinds();
