@@ -4,6 +4,7 @@
 pub(crate) mod digests;
 pub(crate) mod stream;
 
+use std::fmt::Display;
 use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -270,7 +271,8 @@ impl<M: RawStateMachine> Replicated<M> {
             EntryKind::Noop => None,
             EntryKind::Membership => {
                 let membership = entry.membership();
-                self.at.membership = membership.ok_or_else(|| unreadable("membership", new))?;
+                self.at.membership =
+                    membership.ok_or_else(|| unreadable("membership", new, "invalid encoding"))?;
                 self.restore_initial_state(entry)?;
                 None
             }
@@ -341,7 +343,7 @@ impl<M: RawStateMachine> Replicated<M> {
     fn compare(&mut self, entry: &LogEntry) -> Result<(), StopReason> {
         let index = entry.position.index;
         let command = DigestCommand::from_bytes(entry.payload.clone());
-        match command.map_err(|_| unreadable("digest", entry.position))? {
+        match command.map_err(|error| unreadable("digest", entry.position, error))? {
             DigestCommand::Take(processes) => {
                 let is_named = self.process.is_some_and(|own| processes.contains(&own));
                 let digest = if is_named {
@@ -377,7 +379,7 @@ impl<M: RawStateMachine> Replicated<M> {
     ) -> Result<ProposalResult<M::Response>, ApplyFailure> {
         let position = entry.position;
         let command = SessionCommand::from_bytes(entry.payload.clone());
-        match command.map_err(|_| unreadable("session command", position))? {
+        match command.map_err(|error| unreadable("session command", position, error))? {
             SessionCommand::Register => {
                 // The index alone would collide with the sessions of a rebuilt cluster.
                 let id = position.index ^ self.at.membership.cluster;
@@ -452,9 +454,10 @@ fn no_codec() -> StopReason {
     )
 }
 
-fn unreadable(what: &str, position: LogId) -> StopReason {
+fn unreadable(kind: &str, position: LogId, cause: impl Display) -> StopReason {
     let text = format!(
-        "cannot decode the {what} at {position}: it is corrupt, or was written by a newer version"
+        "cannot decode the {kind} at {position} ({cause}): it is corrupt, or was written by a \
+         newer version"
     );
     StopReason::Storage(text.into())
 }
