@@ -59,8 +59,8 @@ mod tests {
     use std::os::unix::fs::MetadataExt;
 
     use super::*;
+    use crate::fixtures::TestReplica;
     use crate::state::catalog::DEFAULT;
-    use crate::state::tests::TestReplica;
 
     fn is_locked(inode: u64) -> bool {
         let descriptors = fs::read_dir("/proc/self/fdinfo").expect("/proc should be mounted");

@@ -8,9 +8,8 @@ use littleraft_test_support::until;
 use crate::files::directory::aux_path;
 use crate::files::new_file::NewFile;
 use crate::files::view::View;
-use crate::fixtures::{TestDatabase, code, pipeline_body, query};
+use crate::fixtures::{TestDatabase, TestReplica, code, pipeline_body, query, unstaged};
 use crate::state::catalog::DEFAULT;
-use crate::state::tests::{TestReplica, unstaged};
 use crate::statements::hrana::Statements;
 
 const REWRITE: &str = "REPLACE INTO t (rowid, x) VALUES (1, randomblob(3000000))";

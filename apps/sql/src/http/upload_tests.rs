@@ -10,10 +10,9 @@ use tempfile::NamedTempFile;
 
 use crate::files::pages::{LOCK_PAGE, PAGE_BYTES, Page};
 use crate::files::view::plain;
-use crate::fixtures::{TestDatabase, code, query};
+use crate::fixtures::{TestDatabase, code, dump, query};
 use crate::http::file::receive;
 use crate::http::upload::replace;
-use crate::state::tests::dump;
 use crate::statements::client::Caller;
 use crate::statements::hrana::Statements;
 use crate::statements::replacement::check_room;

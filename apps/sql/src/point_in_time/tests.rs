@@ -16,12 +16,11 @@ use super::ArchivedDatabase;
 use crate::files::new_file::NewFile;
 use crate::files::pages::PagesError;
 use crate::files::view::View;
-use crate::fixtures::{options_in, parse};
+use crate::fixtures::{TestReplica, options_in, parse};
 use crate::state::catalog::{DEFAULT, NewSettings};
 use crate::state::command::{Action, Command};
 use crate::state::machine::Machine;
 use crate::state::snapshot::{Inventory, Snapshot};
-use crate::state::tests::TestReplica;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 

@@ -9,12 +9,12 @@ use littleraft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine,
 use crate::files::new_file::NewFile;
 use crate::files::pages::PAGE_BYTES;
 use crate::files::view::View;
+use crate::fixtures::{TestReplica, staged, unstaged};
 use crate::state::catalog::{DEFAULT, NewSettings};
 use crate::state::command::{Action, Command};
 use crate::state::machine::FLUSH_EVERY_ACTIVATIONS;
 use crate::state::receipts::{Receipt, ReceiptStatus};
 use crate::state::snapshot::{Inventory, inventory};
-use crate::state::tests::{TestReplica, staged, unstaged};
 
 const TABLE: &str = "CREATE TABLE t (x); INSERT INTO t VALUES ('the first row')";
 

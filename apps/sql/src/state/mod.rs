@@ -5,17 +5,21 @@
 //! its files are corrupt.
 
 pub mod catalog;
+#[cfg(test)]
+mod changes_tests;
 pub mod command;
+#[cfg(test)]
+mod commands_tests;
 #[cfg(test)]
 mod databases_tests;
 pub mod factory;
 #[cfg(test)]
 mod factory_tests;
+#[cfg(test)]
+mod files_tests;
 mod flusher;
 pub mod machine;
 pub mod receipts;
 mod recover;
 pub mod snapshot;
 pub mod staged;
-#[cfg(test)]
-pub mod tests;

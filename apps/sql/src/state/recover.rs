@@ -35,8 +35,8 @@ impl Recoverable for Machine {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixtures::TestReplica;
     use crate::state::catalog::DEFAULT;
-    use crate::state::tests::TestReplica;
 
     #[test]
     fn file_ahead_of_the_log_prevents_recovery() {
