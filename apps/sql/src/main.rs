@@ -1,5 +1,6 @@
 //! Replicated SQLite for libSQL clients.
 
+mod codes;
 mod failure;
 mod files;
 #[cfg(test)]

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::files::open::{Change, OpenFile};
@@ -122,7 +123,7 @@ impl Service {
     pub fn record(&self, database: &Database) -> Result<Record, Failure> {
         let record = self.state().catalog.lock().get(&database.name, database.id);
         database.check_current()?;
-        record.ok_or_else(|| Failure::missing(&database.name))
+        record.ok_or_else(|| Failure::database_not_found(&database.name))
     }
 
     /// Waits until this replica has applied all entries that were committed before the call.
@@ -242,11 +243,11 @@ impl Service {
                 self.conflicts.fetch_add(1, Ordering::Relaxed);
                 Err(Failure::outdated())
             }
-            Outcome::Missing(name) => Err(Failure::missing(&name)),
-            Outcome::Exists(name) => Err(Failure::exists(&name)),
+            Outcome::Missing(name) => Err(Failure::database_not_found(&name)),
+            Outcome::Exists(name) => Err(Failure::database_exists(&name)),
             Outcome::Invalid(reason) => {
                 let text = format!("invalid change (nothing was committed): {reason}");
-                Err(Failure::new("SQLITE_CORRUPT", text))
+                Err(Failure::new(codes::SQLITE_CORRUPT, text))
             }
         }
     }

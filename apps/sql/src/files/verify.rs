@@ -38,7 +38,7 @@ impl Failure {
     /// Verifies the file if this failure suggests corruption, and returns the verification error if
     /// verification fails. `SQLITE_CORRUPT` alone does not prove that this replica's file is
     /// corrupt, because the file may already have been malformed when it was uploaded.
-    pub fn suspect(self, file: &Arc<OpenFile>) -> Self {
+    pub fn confirm_corruption(self, file: &Arc<OpenFile>) -> Self {
         match self.is_corrupt().then(|| file.verify()) {
             Some(Err(corruption)) if corruption.is_corruption() => corruption.into(),
             _ => self,

@@ -11,6 +11,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use sha2::{Digest, Sha256};
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::http::api::Api;
@@ -67,7 +68,7 @@ pub async fn for_operator(
     if !allows_anonymous(&api) && !has_operator_token(&api, request.headers()) {
         let text = "this request requires the token from `--token-file`, sent as `Authorization: \
              Bearer TOKEN`";
-        return Err(Failure::new("AUTH_REJECTED", text));
+        return Err(Failure::new(codes::AUTH_REJECTED, text));
     }
     Ok(next.run(request).await)
 }
@@ -105,9 +106,9 @@ fn open(api: &Api, name: &str, token_hash: Option<[u8; 32]>) -> Result<Arc<Datab
     let is_public = database_tokens == [None; 2] && allows_anonymous(api);
     if !is_public && !token_hash.is_some_and(is_valid) {
         let text = "missing or invalid token for this database; pass it as `authToken`";
-        return Err(Failure::new("AUTH_REJECTED", text));
+        return Err(Failure::new(codes::AUTH_REJECTED, text));
     }
-    Ok(found.ok_or_else(|| Failure::missing(name))?.0)
+    Ok(found.ok_or_else(|| Failure::database_not_found(name))?.0)
 }
 
 fn token_hash(headers: &HeaderMap) -> Option<[u8; 32]> {

@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::http::api::Api;
@@ -115,7 +116,8 @@ async fn execute(
     loop {
         match attempt(api, database, &request, origin.is_none()).await {
             Err(failure)
-                if failure.code == "DATABASE_CORRUPT" && started_at.elapsed() < REPAIR_TIMEOUT =>
+                if failure.code == codes::DATABASE_CORRUPT
+                    && started_at.elapsed() < REPAIR_TIMEOUT =>
             {
                 sleep(REPAIR_POLL_INTERVAL).await;
             }

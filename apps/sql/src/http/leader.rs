@@ -23,6 +23,7 @@ use axum::response::{IntoResponse, Response};
 use littleraft::membership::ReplicaId;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::http::api::{Api, READS};
 use crate::http::hrana::json;
@@ -87,7 +88,7 @@ fn is_statement(uri: &Uri) -> bool {
 
 fn leader_failed() -> Response {
     let text = "nothing was committed: the leader failed, possibly because of this request";
-    Failure::new("LEADER_FAILED", text).into_response()
+    Failure::new(codes::LEADER_FAILED, text).into_response()
 }
 
 fn is_stale_read(headers: &HeaderMap) -> Result<bool, Failure> {
@@ -118,12 +119,12 @@ pub async fn forward_upload(
     };
     let sent = tokio::select! {
         sent = api.peers.send(leader, prepare_forward(request, term, 0)) => sent,
-        isolated = until_isolated(&api.service.replica) => return Err(Failure::unknown(isolated)),
+        isolated = until_isolated(&api.service.replica) => return Err(Failure::outcome_unknown(isolated)),
     };
     match sent {
         Ok(response) => Ok(response.map(Body::new)),
         Err(PeerError::Unreachable) => Err(Failure::no_leader("the leader is unreachable")),
-        Err(PeerError::Lost(reason)) => Err(Failure::unknown(reason)),
+        Err(PeerError::Lost(reason)) => Err(Failure::outcome_unknown(reason)),
     }
 }
 
@@ -223,7 +224,7 @@ impl Pending {
                 return (!has_survived).then(leader_failed);
             }
             isolated = until_isolated(&self.api.service.replica) => {
-                return Some(Failure::unknown(isolated).into_response());
+                return Some(Failure::outcome_unknown(isolated).into_response());
             }
         };
         match sent {
@@ -262,7 +263,7 @@ impl Pending {
             ReceiptStatus::Committed(response) => Some(json(response)),
             ReceiptStatus::NotCommitted if is_settled => None,
             ReceiptStatus::NotCommitted | ReceiptStatus::Unknown => {
-                Some(Failure::unknown(reason).into_response())
+                Some(Failure::outcome_unknown(reason).into_response())
             }
         }
     }

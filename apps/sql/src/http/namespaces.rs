@@ -10,6 +10,7 @@ use bytesize::ByteSize;
 use serde::{Deserialize, Deserializer, Serialize};
 use tokio::task::spawn_blocking;
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::files::directory::free_bytes;
 use crate::http::api::Api;
@@ -112,7 +113,9 @@ pub async fn show(
     api.service.barrier().await?;
     let found = api.service.find(&name);
     let described = found.and_then(|(_, record)| describe(&api.service, name.clone(), &record));
-    described.map(Json).ok_or_else(|| Failure::missing(&name))
+    described
+        .map(Json)
+        .ok_or_else(|| Failure::database_not_found(&name))
 }
 
 /// Creates an empty database.
@@ -160,15 +163,15 @@ pub async fn fork(
     let settings = settings(&api, &body)?;
     api.service.barrier().await?;
     if api.service.find(&to).is_some() {
-        return Err(Failure::exists(&to));
+        return Err(Failure::database_exists(&to));
     }
     let (source, record) = api
         .service
         .find(&name)
-        .ok_or_else(|| Failure::missing(&name))?;
+        .ok_or_else(|| Failure::database_not_found(&name))?;
     if free_bytes(api.service.state().databases.directory())? < record.bytes() + SPARE_BYTES {
         let text = "not enough disk space on the leader to copy the database";
-        return Err(Failure::new("SQLITE_FULL", text));
+        return Err(Failure::new(codes::SQLITE_FULL, text));
     }
     let fork = move || dispatch(&api.service, Action::Fork(name, to, settings), origin);
     spawn_blocking(move || source.with_copy(fork)).await??

@@ -4,6 +4,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::statements::hrana::error;
 
@@ -19,10 +20,10 @@ pub fn reject(status: StatusCode, failure: Failure) -> Response {
 /// Returns the HTTP status for an error code.
 pub fn status_of(code: &str) -> StatusCode {
     match code {
-        "AUTH_REJECTED" => StatusCode::UNAUTHORIZED,
-        "NAMESPACE_NOT_FOUND" => StatusCode::NOT_FOUND,
-        "OUTCOME_UNKNOWN" => StatusCode::BAD_GATEWAY,
-        "NO_LEADER" | "LEADER_FAILED" | "SQLITE_BUSY" | "DATABASE_CORRUPT" => {
+        codes::AUTH_REJECTED => StatusCode::UNAUTHORIZED,
+        codes::NAMESPACE_NOT_FOUND => StatusCode::NOT_FOUND,
+        codes::OUTCOME_UNKNOWN => StatusCode::BAD_GATEWAY,
+        codes::NO_LEADER | codes::LEADER_FAILED | codes::SQLITE_BUSY | codes::DATABASE_CORRUPT => {
             StatusCode::SERVICE_UNAVAILABLE
         }
         _ => StatusCode::BAD_REQUEST,
@@ -32,7 +33,7 @@ pub fn status_of(code: &str) -> StatusCode {
 /// Converts the failure of a whole request.
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
-        let is_leaderless = self.code == "NO_LEADER";
+        let is_leaderless = self.code == codes::NO_LEADER;
         let mut response = reject(status_of(self.code), self);
         if is_leaderless {
             response.extensions_mut().insert(NotExecuted);

@@ -8,6 +8,7 @@ use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OptionalExtension};
 use tempfile::NamedTempFile;
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::files::header;
@@ -33,11 +34,11 @@ pub fn replace(
     let replacement = memory::limited(|| normalize_page_size(file, directory, caller.clone()))?;
     if replacement.count > service.record(database)?.settings.max_count() {
         let text = "file exceeds this database's size limit";
-        return Err(Failure::new("SQLITE_FULL", text));
+        return Err(Failure::new(codes::SQLITE_FULL, text));
     }
     if caller.strong_count() == 0 {
         // SQLite may report a file as intact if the integrity check was interrupted.
-        return Err(Failure::new("SQLITE_INTERRUPT", "client disconnected"));
+        return Err(Failure::new(codes::SQLITE_INTERRUPT, "client disconnected"));
     }
     header::check(&replacement.first).map_err(unusable)?;
     let open = database.open()?;
@@ -82,7 +83,7 @@ fn check(file: &Connection) -> Result<(), Failure> {
     let state: String = file.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
     if state.starts_with("*** in database") {
         let text = format!("the file is corrupt: {state}");
-        return Err(Failure::new("SQLITE_CORRUPT", text));
+        return Err(Failure::new(codes::SQLITE_CORRUPT, text));
     }
     if count(file)? == 0 {
         // SQLite would treat the file as a database without tables.

@@ -61,7 +61,8 @@ pub async fn as_pipeline(request: Request, next: Next) -> Result<Response, Failu
         return Ok(response);
     }
     let body = buffered(response.into_body()).await;
-    let pipeline: PipelineResponse = serde_json::from_slice(&body).map_err(Failure::unknown)?;
+    let pipeline: PipelineResponse =
+        serde_json::from_slice(&body).map_err(Failure::outcome_unknown)?;
     let (EntryResult { response, error }, _) = pipeline.results;
     Ok(match error {
         Some(error) => (status_of(&error.code), Json(error)).into_response(),

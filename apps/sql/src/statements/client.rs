@@ -12,6 +12,7 @@ use rusqlite::hooks::{AuthAction, AuthContext, Authorization, TransactionOperati
 use rusqlite::limits::Limit;
 use rusqlite::{CachedStatement, Connection, MAIN_DB, Statement, TransactionState};
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::statements::alter_column::AlterColumn;
 use crate::statements::change::roll_back;
@@ -364,7 +365,7 @@ impl HookState {
     /// and its client is still connected, the statement was preempted by the state machine.
     pub fn explain(&self, failure: Failure) -> Failure {
         match failure.code {
-            "SQLITE_INTERRUPT" if !self.0.lock().is_timed_out_or_canceled() => {
+            codes::SQLITE_INTERRUPT if !self.0.lock().is_timed_out_or_canceled() => {
                 Failure::write_permit_lost()
             }
             _ => failure,
@@ -452,7 +453,7 @@ impl HookState {
         let statement = self.for_client(prepare);
         let mut info = self.0.lock().info.clone();
         if let Some(rejection) = info.rejection {
-            return Err(Failure::new("SQLITE_AUTH", rejection));
+            return Err(Failure::new(codes::SQLITE_AUTH, rejection));
         }
         let Some((statement, alter_column)) = statement? else {
             return Ok(None);

@@ -13,6 +13,7 @@ use libsql_hrana::proto::{
 };
 use rusqlite::{Column, Statement};
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::statements::client::Prepared;
 use crate::statements::statistics::Statistics;
@@ -87,7 +88,7 @@ pub fn handle(session: &mut impl Statements, request: &StreamRequest) -> StreamR
     }
     if session.stream().is_closed {
         let closed = Failure::new(
-            "STREAM_CLOSED",
+            codes::STREAM_CLOSED,
             "the stream was closed by an earlier request",
         );
         return StreamResult::Error {
@@ -122,7 +123,7 @@ fn counted_error(stream: &mut Stream, mut failure: Failure) -> Error {
 fn count(total: &mut usize, bytes: usize) -> Result<(), Failure> {
     if *total + bytes > RESPONSE_BYTES_MAX {
         let text = format!("response too large (limit: {RESPONSE_BYTES_MAX} bytes)");
-        return Err(Failure::new("RESPONSE_TOO_LARGE", text));
+        return Err(Failure::new(codes::RESPONSE_TOO_LARGE, text));
     }
     *total += bytes;
     Ok(())
@@ -169,11 +170,11 @@ fn respond(
                     "too many stored SQL texts (limit: {TEXTS_MAX} texts and {TEXTS_BYTES_MAX} \
                      bytes per stream)"
                 );
-                return Err(Failure::new("SQL_STORE_FULL", text));
+                return Err(Failure::new(codes::SQL_STORE_FULL, text));
             }
             if texts.contains_key(&request.sql_id) {
                 let text = format!("SQL text {} already exists", request.sql_id);
-                return Err(Failure::new("SQL_EXISTS", text));
+                return Err(Failure::new(codes::SQL_EXISTS, text));
             }
             texts.insert(request.sql_id, request.sql.clone());
             StreamResponse::StoreSql(StoreSqlStreamResp {})
@@ -187,7 +188,7 @@ fn respond(
             StreamResponse::GetAutocommit(GetAutocommitStreamResp { is_autocommit })
         }
         StreamRequest::Close(_) | StreamRequest::None => {
-            return Err(Failure::new("UNKNOWN_REQUEST", "unknown request type"));
+            return Err(Failure::new(codes::UNKNOWN_REQUEST, "unknown request type"));
         }
     })
 }
@@ -197,12 +198,12 @@ fn text(stream: &Stream, sql: &Option<String>, sql_id: Option<i32>) -> Result<St
     let stored = || stream.texts.get(&sql_id?);
     let Some(sql) = sql.as_ref().or_else(stored) else {
         let text = "the request has neither `sql` nor a known `sql_id`";
-        return Err(Failure::new("SQL_NOT_FOUND", text));
+        return Err(Failure::new(codes::SQL_NOT_FOUND, text));
     };
     // SQLite would ignore everything after a NUL byte, such as a `WHERE` clause.
     if sql.contains('\0') {
         let text = "SQL string contains a NUL byte; pass such a value as an argument";
-        return Err(Failure::new("SQL_PARSE_ERROR", text));
+        return Err(Failure::new(codes::SQL_PARSE_ERROR, text));
     }
     Ok(sql.clone())
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::statements::pool::READERS;
 use crate::statements::request_queue::RequestQueue;
@@ -79,7 +80,7 @@ impl ClientQueues {
             let text = format!(
                 "too many concurrent backups of this database (limit: {BACKUPS}); retry later"
             );
-            Failure::new("SQLITE_BUSY", text)
+            Failure::new(codes::SQLITE_BUSY, text)
         })
     }
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use rusqlite::Connection;
 use tempfile::NamedTempFile;
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::files::directory::{create_temp_file, free_bytes};
@@ -42,7 +43,7 @@ pub fn check_room(length: u64, limit: Option<u64>, directory: &Path) -> Result<(
         }
         _ => return Ok(()),
     };
-    Err(Failure::new("SQLITE_FULL", text))
+    Err(Failure::new(codes::SQLITE_FULL, text))
 }
 
 /// The state that a [`Replacement`] replaces. Other writers wait until it is dropped.
@@ -132,7 +133,7 @@ impl Replacement {
         let others = numbers(2..=self.count).map(|number| read(&self.file, number));
         let pages = once(Ok(first)).chain(others);
         match service.replace(database, (base.index, checksum), pages, None, Vec::new()) {
-            Err(failure) if failure.code == "OUTCOME_UNKNOWN" => {
+            Err(failure) if failure.code == codes::OUTCOME_UNKNOWN => {
                 was_applied(service, database, checksum)
                     .then_some(())
                     .ok_or(failure)

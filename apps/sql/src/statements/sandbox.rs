@@ -8,6 +8,7 @@ use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::limits::Limit;
 use rusqlite::{Connection, Statement};
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::files::pages;
 use crate::statements::regexp::PATTERN_BYTES_MAX;
@@ -208,7 +209,7 @@ pub fn check_data_version(statement: &Statement<'_>) -> Result<(), Failure> {
         && Tokens::of_statement(&sql()).accept("PRAGMA")
     {
         let text = "PRAGMA data_version cannot be used on a replicated database";
-        return Err(Failure::new("SQLITE_AUTH", text));
+        return Err(Failure::new(codes::SQLITE_AUTH, text));
     }
     Ok(())
 }

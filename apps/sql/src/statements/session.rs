@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use rusqlite::{Connection, Statement};
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::files::open::OpenFile;
@@ -152,7 +153,7 @@ impl Session {
         prepare: impl FnOnce() -> Result<Option<Prepared<'a>>, Failure>,
     ) -> Result<Option<Prepared<'a>>, Failure> {
         if self.is_canceled() {
-            return Err(Failure::new("SQLITE_INTERRUPT", "client disconnected"));
+            return Err(Failure::new(codes::SQLITE_INTERRUPT, "client disconnected"));
         }
         self.client.hooks.complete_abort(connection);
         if self.is_lost(connection) {
@@ -183,7 +184,7 @@ impl Session {
         // A corrupt or replaced file receives no further changes.
         if !Arc::ptr_eq(&self.database.open()?, &self.file) {
             let text = "the database was repaired after this stream was opened; open a new stream";
-            return Err(Failure::new("STREAM_EXPIRED", text));
+            return Err(Failure::new(codes::STREAM_EXPIRED, text));
         }
         if self.has_written && !self.writes() {
             set_read_only(connection, true)?;
@@ -201,7 +202,7 @@ impl Session {
         let prepare = || self.client.hooks.prepare(connection, sql).map(Some);
         let prepared = self.prepare(connection, prepare);
         Ok(prepared
-            .map_err(|failure| failure.suspect(&self.file))?
+            .map_err(|failure| failure.confirm_corruption(&self.file))?
             .expect("SQL should contain a statement"))
     }
 
@@ -209,7 +210,7 @@ impl Session {
     fn run<T: Default>(&mut self, prepared: Prepared<'_>, run: Run<'_, T>) -> Result<T, Failure> {
         self.admit(&prepared)?;
         if prepared.info.reads_earlier_changes && !self.has_change_count {
-            return Err(Failure::new("SQLITE_UNKNOWN", NO_CHANGES));
+            return Err(Failure::new(codes::SQLITE_UNKNOWN, NO_CHANGES));
         }
         let changes = prepared.info.changes;
         let result = self.dispatch(prepared, run);
@@ -218,7 +219,12 @@ impl Session {
                 .as_ref()
                 .err()
                 .is_none_or(|failure| failure.is_constraint);
-        let failure = |failure| self.client.hooks.explain(failure).suspect(&self.file);
+        let failure = |failure| {
+            self.client
+                .hooks
+                .explain(failure)
+                .confirm_corruption(&self.file)
+        };
         result.map_err(failure)
     }
 
@@ -301,7 +307,7 @@ impl Session {
             }
             Kind::Savepoint if self.transaction.is_none() => {
                 let text = "SAVEPOINT requires an open transaction";
-                Err(Failure::new("SQLITE_UNKNOWN", text))
+                Err(Failure::new(codes::SQLITE_UNKNOWN, text))
             }
             // Inside a transaction, SQLite rejects the statement.
             Kind::Vacuum if self.transaction.is_none() => {
@@ -327,7 +333,7 @@ impl Session {
         };
         if writes && transaction.is_read_only {
             let text = "cannot write in a READONLY transaction";
-            return Err(Failure::new("SQLITE_READONLY", text));
+            return Err(Failure::new(codes::SQLITE_READONLY, text));
         }
         if writes && transaction.writes.is_none() {
             let writes = self.begin_write(connection)?;
@@ -378,7 +384,7 @@ impl Session {
         if self.freshness == Freshness::Stale {
             let text =
                 "cannot write in a request for stale reads; omit the x-little-raft-reads header";
-            return Err(Failure::new("SQLITE_READONLY", text));
+            return Err(Failure::new(codes::SQLITE_READONLY, text));
         }
         Ok(())
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rusqlite::{Connection, Statement};
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::files::database::Database;
 use crate::statements::change;
@@ -166,7 +167,7 @@ impl GroupMember<'_> {
     }
 
     fn after_statement(&mut self, failure: Option<&Failure>) {
-        let is_interrupted = failure.is_some_and(|failure| failure.code == "SQLITE_INTERRUPT");
+        let is_interrupted = failure.is_some_and(|failure| failure.code == codes::SQLITE_INTERRUPT);
         let is_rolled_back = self.shared.connection.is_autocommit();
         if is_interrupted && !self.shared.is_alone {
             self.leave(Exit::Alone);
@@ -215,7 +216,7 @@ impl Statements for GroupMember<'_> {
             self.roll_back();
             let text =
                 "an earlier statement of this request was interrupted, or the client disconnected";
-            return Err(Failure::new("SQLITE_INTERRUPT", text));
+            return Err(Failure::new(codes::SQLITE_INTERRUPT, text));
         }
         // A `PRAGMA` may change the connection when it is prepared.
         if !self.shared.is_alone && !Verb::of(sql).is_plain() {
@@ -223,7 +224,7 @@ impl Statements for GroupMember<'_> {
         }
         match hooks.prepare(connection, sql) {
             Err(failure) if failure.is_corrupt() => Err(self.leave(Exit::Session)),
-            Err(failure) if failure.code == "SQLITE_INTERRUPT" && !self.shared.is_alone => {
+            Err(failure) if failure.code == codes::SQLITE_INTERRUPT && !self.shared.is_alone => {
                 Err(self.leave(Exit::Alone))
             }
             prepared => self.dispatch(prepared?, run),

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::time::interval;
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::statements::session::Session;
 
@@ -84,7 +85,7 @@ impl Streams {
         let waiting = waiting.ok_or_else(|| {
             let text = "the stream has expired because it was idle for too long, too many streams \
                  were open, or the leader changed; uncommitted changes were rolled back";
-            Failure::new("STREAM_EXPIRED", text)
+            Failure::new(codes::STREAM_EXPIRED, text)
         })?;
         Ok(waiting.session)
     }

@@ -1,5 +1,6 @@
 //! Splits SQL into words, quoted strings and punctuation, and skips comments.
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::statements::keywords::without_leading_comments;
 
@@ -99,7 +100,7 @@ pub fn is_vacuum(sql: &str) -> Result<bool, Failure> {
     let is_vacuum = tokens.accept("VACUUM");
     if is_vacuum && tokens.any(|token| token.eq_ignore_ascii_case("INTO")) {
         let text = "VACUUM INTO cannot be used on a replicated database; download /file instead";
-        return Err(Failure::new("SQLITE_AUTH", text));
+        return Err(Failure::new(codes::SQLITE_AUTH, text));
     }
     Ok(is_vacuum)
 }

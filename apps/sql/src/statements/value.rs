@@ -7,6 +7,7 @@ use libsql_hrana::proto::{NamedArg, Value};
 use rusqlite::Statement;
 use rusqlite::types::ValueRef;
 
+use crate::codes;
 use crate::failure::Failure;
 
 /// Binds arguments to a statement as sqld does. Positional arguments apply only to `?` and `?N`,
@@ -22,7 +23,7 @@ pub fn bind(
 ) -> Result<(), Failure> {
     if !positional.is_empty() && !named.is_empty() {
         let text = "Specifying both positional and named arguments is not supported";
-        return Err(Failure::new("ARGS_BOTH_POSITIONAL_AND_NAMED", text));
+        return Err(Failure::new(codes::ARGS_BOTH_POSITIONAL_AND_NAMED, text));
     }
     let named: HashMap<_, _> = named.iter().map(|arg| (&*arg.name, &arg.value)).collect();
     let count = statement.parameter_count();
@@ -51,7 +52,7 @@ pub fn bind(
 
 fn invalid(reason: String) -> Failure {
     let text = format!("Arguments do not match SQL parameters: {reason}");
-    Failure::new("ARGS_INVALID", text)
+    Failure::new(codes::ARGS_INVALID, text)
 }
 
 fn to_sqlite(value: &Value) -> ValueRef<'_> {

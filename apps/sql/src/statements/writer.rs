@@ -59,7 +59,7 @@ pub async fn write(
     }
     let outcome = receiver.await;
     database.queues.pace_response().await;
-    outcome.map_err(Failure::unknown)?
+    outcome.map_err(Failure::outcome_unknown)?
 }
 
 struct Writer {

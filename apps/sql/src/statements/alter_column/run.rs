@@ -12,6 +12,7 @@ use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::vtab::escape_double_quote;
 use rusqlite::{Batch, Connection, OptionalExtension};
 
+use crate::codes;
 use crate::failure::Failure;
 use crate::statements::alter_column::AlterColumn;
 use crate::statements::change::roll_back;
@@ -145,7 +146,7 @@ impl AlterColumn {
 }
 
 fn error(message: String) -> Failure {
-    Failure::new("SQLITE_UNKNOWN", message)
+    Failure::new(codes::SQLITE_UNKNOWN, message)
 }
 
 /// Creates a table in a scratch database, which validates the statement, and returns its layout.
