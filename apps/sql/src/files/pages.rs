@@ -325,10 +325,10 @@ pub fn check_build() -> io::Result<()> {
     let connection = Connection::open_in_memory().map_err(io::Error::other)?;
     let text = "SQLite was built without the flags in `apps/.cargo/config.toml`; build this binary \
          from the `apps` directory";
-    let prepared = connection
+    connection
         .prepare("SELECT sqrt(pgno) FROM sqlite_dbpage")
-        .map(drop);
-    prepared.map_err(|_| io::Error::other(text))
+        .map_err(|error| io::Error::other(format!("{error}: {text}")))?;
+    Ok(())
 }
 
 fn read(connection: &Connection, number: u32) -> rusqlite::Result<Option<Vec<u8>>> {

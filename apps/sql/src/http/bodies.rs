@@ -59,13 +59,10 @@ impl MemoryBudget {
         let mut permit = self.take(0)?;
         let mut body = body.into_data_stream();
         while let Some(bytes) = body.next().await {
-            let truncated = |_| {
-                (
-                    StatusCode::BAD_REQUEST,
-                    Failure::invalid("request body is truncated"),
-                )
-            };
-            let bytes = bytes.map_err(truncated)?;
+            let bytes = bytes.map_err(|error| {
+                let failure = Failure::invalid(format!("request body is truncated: {error}"));
+                (StatusCode::BAD_REQUEST, failure)
+            })?;
             let length = buffer.len() + bytes.len();
             if length > BODY_BYTES_MAX {
                 let failure = Failure::invalid(format!(

@@ -123,7 +123,9 @@ pub async fn forward_upload(
     };
     match sent {
         Ok(response) => Ok(response.map(Body::new)),
-        Err(PeerError::Unreachable) => Err(Failure::no_leader("the leader is unreachable")),
+        Err(PeerError::Unreachable(reason)) => Err(Failure::no_leader(format!(
+            "the leader is unreachable: {reason}"
+        ))),
         Err(PeerError::Lost(reason)) => Err(Failure::outcome_unknown(reason)),
     }
 }
@@ -220,7 +222,7 @@ impl Pending {
                     _ => return outcome,
                 }
                 let sent = timeout(SURVIVAL_TIMEOUT, sending).await;
-                let has_survived = matches!(sent, Ok(Ok(_) | Err(PeerError::Unreachable)));
+                let has_survived = matches!(sent, Ok(Ok(_) | Err(PeerError::Unreachable(_))));
                 return (!has_survived).then(leader_failed);
             }
             isolated = until_isolated(&self.api.service.replica) => {
@@ -233,7 +235,7 @@ impl Pending {
                 self.find_outcome(term, &receipt, reason).await
             }
             Ok(response) => Some(response),
-            Err(PeerError::Unreachable) => None,
+            Err(PeerError::Unreachable(_)) => None,
             Err(PeerError::Lost(reason)) => {
                 let outcome = self.find_outcome(term, &receipt, &reason).await;
                 outcome.or_else(|| self.is_suspect(term).then(leader_failed))
@@ -290,7 +292,9 @@ impl Pending {
         let body = to_bytes(Body::new(body), usize::MAX).await;
         let body = body.map_err(|error| PeerError::Lost(error.to_string()))?;
         match parts.status {
-            StatusCode::MISDIRECTED_REQUEST => Err(PeerError::Unreachable),
+            StatusCode::MISDIRECTED_REQUEST => Err(PeerError::Unreachable(
+                "it is no longer the leader".to_owned(),
+            )),
             _ => Ok(Response::from_parts(parts, body.into())),
         }
     }

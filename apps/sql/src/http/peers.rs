@@ -1,12 +1,13 @@
 //! HTTP requests to the client ports of other replicas.
 
+use std::error::Error;
 use std::sync::Arc;
 
 use apps_common::{Connector, HTTP_TIMEOUT};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
-use axum::http::{HeaderValue, Response};
+use axum::http::{HeaderValue, Response, Uri};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
@@ -23,15 +24,15 @@ pub const PORT_NAME: &str = "client";
 pub struct Peers {
     service: Arc<Service>,
     client: Client<Connector, Body>,
-    token: Option<HeaderValue>,
+    token: Option<String>,
 }
 
 /// The reason why a request got no response.
 #[derive(Debug, Error)]
 pub enum PeerError {
     /// The request was not executed.
-    #[error("replica is unreachable")]
-    Unreachable,
+    #[error("replica is unreachable: {0}")]
+    Unreachable(String),
     /// The request may have been executed.
     #[error("{0}")]
     Lost(String),
@@ -46,7 +47,7 @@ impl Peers {
         Self {
             service,
             client: client.build(connector),
-            token: token.and_then(|secret| HeaderValue::try_from(format!("Bearer {secret}")).ok()),
+            token: token.map(str::to_owned),
         }
     }
 
@@ -57,7 +58,8 @@ impl Peers {
         announced_address(member, PORT_NAME)
     }
 
-    /// Sends a request to another replica, keeping its path.
+    /// Sends a request to another replica, keeping its path. The query string is dropped, because
+    /// no endpoint has query parameters.
     ///
     /// # Errors
     /// Returns an error if no response headers arrive.
@@ -66,10 +68,13 @@ impl Peers {
         to: ReplicaId,
         mut request: Request,
     ) -> Result<Response<Incoming>, PeerError> {
-        let address = self.address(to).ok_or(PeerError::Unreachable)?;
+        let address = self
+            .address(to)
+            .ok_or_else(|| PeerError::Unreachable("its client port is unknown".to_owned()))?;
         // The connector adds TLS regardless of the scheme.
-        let uri = format!("http://{address}{}", request.uri().path()).parse();
-        *request.uri_mut() = uri.map_err(|_| PeerError::Unreachable)?;
+        let uri = Uri::try_from(format!("http://{address}{}", request.uri().path()));
+        *request.uri_mut() =
+            uri.map_err(|error| PeerError::Unreachable(format!("{address}: {error}")))?;
         // Replace the `Host` header and remove the `Origin` header. This replica has already
         // checked both, and the peer might reject the original host name.
         let headers = request.headers_mut();
@@ -77,9 +82,9 @@ impl Peers {
         headers.remove(ORIGIN);
         self.client.request(request).await.map_err(|error| {
             if error.is_connect() {
-                PeerError::Unreachable
+                PeerError::Unreachable(with_source(&error))
             } else {
-                PeerError::Lost(error.to_string())
+                PeerError::Lost(with_source(&error))
             }
         })
     }
@@ -88,26 +93,35 @@ impl Peers {
     /// cluster ID, so that a replica of a different cluster never serves the request.
     ///
     /// # Errors
-    /// Returns an error if the request fails or the response status does not indicate success.
-    pub async fn get(&self, from: ReplicaId, path: &str) -> Result<Body, PeerError> {
-        let path = format!(
-            "/replica/{}/{path}",
-            self.service.replica.status().cluster_id
-        );
-        let mut request = Request::get(path)
-            .body(Body::empty())
-            .expect("path should be valid");
-        request
-            .headers_mut()
-            .extend(self.token.clone().map(|token| (AUTHORIZATION, token)));
+    /// Returns an error if the operator token is not valid in a header, the request fails, or the
+    /// response status does not indicate success.
+    pub async fn get(
+        &self,
+        from: ReplicaId,
+        path: &str,
+    ) -> Result<Body, Box<dyn Error + Send + Sync>> {
+        let cluster_id = self.service.replica.status().cluster_id;
+        let mut request =
+            Request::get(format!("/replica/{cluster_id}/{path}")).body(Body::empty())?;
+        if let Some(token) = &self.token {
+            let mut bearer = HeaderValue::try_from(format!("Bearer {token}"))
+                .map_err(|error| format!("cannot send the operator token: {error}"))?;
+            bearer.set_sensitive(true);
+            request.headers_mut().insert(AUTHORIZATION, bearer);
+        }
         let response = self.send(from, request).await?;
         if response.status().is_success() {
             Ok(Body::new(response.into_body()))
         } else {
-            Err(PeerError::Lost(format!(
-                "unexpected status {}",
-                response.status()
-            )))
+            Err(format!("unexpected status {}", response.status()).into())
         }
+    }
+}
+
+/// Formats an error together with its source, which the messages of `hyper` omit.
+fn with_source(error: &dyn Error) -> String {
+    match error.source() {
+        Some(source) => format!("{error}: {source}"),
+        None => error.to_string(),
     }
 }

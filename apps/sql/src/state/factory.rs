@@ -30,9 +30,9 @@ impl Factory {
         }
         let mut machine = Machine::open(directory).map_err(|error| {
             if error.is_corruption() {
-                io::Error::new(io::ErrorKind::InvalidData, error.to_string())
+                io::Error::new(io::ErrorKind::InvalidData, error)
             } else {
-                io::Error::other(error.to_string())
+                io::Error::other(error)
             }
         })?;
         machine.local = Arc::clone(&self.local);
