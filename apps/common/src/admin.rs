@@ -65,7 +65,8 @@ impl AdminOptions {
         let addresses = address
             .to_socket_addrs()
             .map_err(|error| listen_error(&error))?;
-        let served = admin.serve(builder, &Vec::from_iter(addresses.map(dual_stack))[..]);
+        let addresses: Vec<_> = addresses.map(dual_stack).collect();
+        let served = admin.serve(builder, &addresses[..]);
         Ok(served.map_err(|error| listen_error(&error))?)
     }
 }

@@ -185,7 +185,10 @@ impl Jobs {
             .take(bound as usize)
             .map(|(_, id)| *id)
             .collect();
-        ids.into_iter().filter_map(|id| self.kick_job(id)).count() as u64
+        for &id in &ids {
+            self.kick_job(id);
+        }
+        ids.len() as u64
     }
 
     /// Makes a buried or delayed job ready.
@@ -206,24 +209,27 @@ impl Jobs {
         if let Some((before, _)) = std::mem::replace(&mut tube.pause, pause) {
             self.deadlines.remove(&(before, Timer::Pause(name.clone())));
         }
-        match pause {
-            Some(_) => drop(self.deadlines.insert((deadline, Timer::Pause(name)))),
-            None => self.wakeups += 1,
+        if pause.is_some() {
+            self.deadlines.insert((deadline, Timer::Pause(name)));
+        } else {
+            self.wakeups += 1;
         }
     }
 
     /// Returns the replicas through which jobs are reserved.
     pub fn holders(&self) -> BTreeSet<u64> {
-        let after = |&replica: &u64| {
+        let mut holders = BTreeSet::new();
+        let mut next = self.reserved.get_min();
+        while let Some((client, ..)) = next {
+            holders.insert(client.replica);
+            // Skip the other reservations of this replica, of which there may be many.
             let last = Client {
-                replica,
+                replica: client.replica,
                 connection: u64::MAX,
             };
-            self.reserved.get_next(reservations_of(last).end())
-        };
-        let replica = |(client, ..): &Reservation| client.replica;
-        let first = self.reserved.get_min().map(replica);
-        std::iter::successors(first, |id| after(id).map(replica)).collect()
+            next = self.reserved.get_next(reservations_of(last).end());
+        }
+        holders
     }
 
     /// Releases all jobs that are reserved by a range of disconnected clients.
@@ -336,15 +342,20 @@ impl Jobs {
             tube.map_or(0, |tube| tube.ready.len())
         };
         let mut remaining = HashMap::new();
-        let mut has_job = |tube| {
-            let remaining: &mut usize = remaining.entry(tube).or_insert_with(|| ready(tube));
-            let is_available = *remaining > 0;
-            *remaining -= usize::from(is_available);
-            is_available
-        };
-        let matched = waiting.iter().enumerate();
-        let matched = matched.filter(|(_, tubes)| tubes.iter().any(|tube| has_job(tube.as_str())));
-        matched.map(|(index, _)| index).collect()
+        let mut matched = Vec::new();
+        for (index, tubes) in waiting.iter().enumerate() {
+            for tube in tubes.iter() {
+                let count: &mut usize = remaining
+                    .entry(tube)
+                    .or_insert_with(|| ready(tube.as_str()));
+                if *count > 0 {
+                    *count -= 1;
+                    matched.push(index);
+                    break;
+                }
+            }
+        }
+        matched
     }
 }
 

@@ -131,6 +131,7 @@ impl StateMachine for Machine {
         let now = unix_nanos(context.time);
         self.jobs.advance(now);
         let response = execute(&mut self.jobs, now, command);
+        // Mix the response into the digest, with the multiplier of Fibonacci hashing.
         let sum = self.digest.rotate_left(7) ^ response.unwrap_or(u64::MAX);
         self.digest = sum.wrapping_mul(0x9E37_79B9_7F4A_7C15);
         self.publish();

@@ -54,7 +54,7 @@ pub struct Service {
 pub enum Failure {
     /// A proposal failed, or its outcome is unknown.
     #[error(transparent)]
-    Change(#[from] ProposeError),
+    Propose(#[from] ProposeError),
     /// There is no space for a new job.
     #[error(transparent)]
     DiskFull(#[from] DiskFull),
@@ -70,7 +70,7 @@ impl Failure {
     /// Returns the protocol's error response.
     pub fn response(&self) -> &'static str {
         match self {
-            Self::DiskFull(_) | Self::Change(ProposeError::Unavailable(Unavailable::DiskFull)) => {
+            Self::DiskFull(_) | Self::Propose(ProposeError::Unavailable(Unavailable::DiskFull)) => {
                 "OUT_OF_MEMORY"
             }
             _ => "INTERNAL_ERROR",
@@ -84,7 +84,7 @@ impl Failure {
         matches!(
             self,
             Self::DiskFull(_)
-                | Self::Change(ProposeError::Unavailable(Busy | DiskFull))
+                | Self::Propose(ProposeError::Unavailable(Busy | DiskFull))
                 | Self::Read(ReadError::Unavailable(Busy))
         )
     }

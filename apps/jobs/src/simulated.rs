@@ -5,21 +5,21 @@ use littleraft_sim::{Chance, Simulation};
 use crate::job::{Client, Schedule};
 use crate::machine::{Command, Machine};
 
-fn command(chance: &mut Chance<'_>) -> Command {
+fn command(random: &mut Chance<'_>) -> Command {
     let client = Client {
         replica: 1,
-        connection: chance.below(3),
+        connection: random.below(3),
     };
-    let id = 1 + chance.below(40);
-    let tube = ["a", "b"][chance.below(2) as usize].to_owned();
-    let priority = chance.below(3) as u32;
-    let delay = chance.below(3) as u32;
+    let id = 1 + random.below(40);
+    let tube = ["a", "b"][random.below(2) as usize].to_owned();
+    let priority = random.below(3) as u32;
+    let delay = random.below(3) as u32;
     let schedule = Schedule {
         priority,
         delay,
-        time_to_run: 1 + chance.below(4) as u32,
+        time_to_run: 1 + random.below(4) as u32,
     };
-    match chance.below(14) {
+    match random.below(14) {
         0..=3 => Command::Put {
             tube,
             schedule,
@@ -49,7 +49,7 @@ fn command(chance: &mut Chance<'_>) -> Command {
         },
         _ => Command::Leave {
             client,
-            is_replica_failure: chance.below(2) == 0,
+            is_replica_failure: random.below(2) == 0,
         },
     }
 }

@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::fs;
 
 use crate::job::{JobState, SECOND, Time};
+use crate::jobs::Jobs;
 use crate::request::Request;
 use crate::service::{Failure, Service};
 use crate::tube::Tube;
@@ -91,9 +92,9 @@ impl Yaml {
 /// Formats names as a YAML list.
 pub fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     let mut yaml = Yaml::new();
-    names
-        .into_iter()
-        .for_each(|name| yaml.0 += &format!("- {name}\n"));
+    for name in names {
+        yaml.0 += &format!("- {name}\n");
+    }
     yaml.0
 }
 
@@ -103,15 +104,9 @@ pub fn names<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
 /// Returns an error if the cluster is unavailable.
 pub async fn tubes(service: &Service) -> Result<String, Failure> {
     let mut tubes = service.clients.tubes();
-    tubes.extend(
-        service
-            .read(|jobs| {
-                jobs.tubes()
-                    .map(|(name, _)| name.clone())
-                    .collect::<Vec<_>>()
-            })
-            .await?,
-    );
+    let list =
+        |jobs: &Jobs| -> Vec<String> { jobs.tubes().map(|(name, _)| name.clone()).collect() };
+    tubes.extend(service.read(list).await?);
     Ok(names(&tubes))
 }
 
@@ -226,7 +221,7 @@ pub async fn tube(service: &Service, name: String) -> Result<Option<String>, Fai
 /// Returns an error if the cluster is unavailable.
 pub async fn all(service: &Service) -> Result<String, Failure> {
     let names = service.clients.tubes();
-    let inspect = move |jobs: &crate::jobs::Jobs| {
+    let inspect = move |jobs: &Jobs| {
         let mut yaml = Yaml::new();
         let tubes: Vec<&Tube> = jobs.tubes().map(|(_, tube)| tube).collect();
         add_jobs(&mut yaml, &tubes);
@@ -285,11 +280,13 @@ pub async fn all(service: &Service) -> Result<String, Failure> {
 /// Adds the statistics of the process and its host. Without procfs, the CPU times are zero and the
 /// host name is empty.
 fn add_process(yaml: &mut Yaml) {
+    /// The number of fields between the command name and `utime`; see `proc_pid_stat(5)`.
+    const FIELDS_BEFORE_UTIME: usize = 11;
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     let stat = read("/proc/self/stat");
     // The times are in hundredths of a second, and follow the command name, which may have spaces.
     let fields = stat.rsplit(')').next().unwrap_or_default();
-    let mut times = fields.split_whitespace().skip(11);
+    let mut times = fields.split_whitespace().skip(FIELDS_BEFORE_UTIME);
     for name in ["rusage-utime", "rusage-stime"] {
         let time: u64 = times.next().and_then(|time| time.parse().ok()).unwrap_or(0);
         yaml.add(name, format_args!("{}.{:02}0000", time / 100, time % 100));

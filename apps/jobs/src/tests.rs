@@ -35,7 +35,7 @@ fn reserve(jobs: &mut Jobs, now: u64, client: Client) -> Option<u64> {
 fn jobs_are_ordered_by_priority_then_age() {
     let mut jobs = Jobs::default();
     let ids = [2, 1, 2, 1].map(|priority| put(&mut jobs, priority, 0));
-    let order = [(); 5].map(|()| reserve(&mut jobs, 0, ANN));
+    let order: Vec<_> = (0..5).map(|_| reserve(&mut jobs, 0, ANN)).collect();
     assert_eq!(
         order,
         [Some(ids[1]), Some(ids[3]), Some(ids[0]), Some(ids[2]), None]
@@ -134,7 +134,9 @@ fn snapshot(machine: &Machine) -> Vec<u8> {
 #[test]
 fn snapshot_size_estimate_is_close() {
     let mut machine = Machine::default();
-    let ids = Vec::from_iter((0..1_000).map(|priority| put(&mut machine.jobs, priority, 0)));
+    let ids: Vec<_> = (0..1_000)
+        .map(|priority| put(&mut machine.jobs, priority, 0))
+        .collect();
     let bytes = snapshot(&machine).len();
     let estimate = machine.jobs.bytes();
     assert!(

@@ -115,13 +115,16 @@ impl WaitQueue {
             .await
             .map_or_else(|_| Vec::new(), |matches| matches.value);
         let mut waiters = self.waiters.lock();
-        let matched = matches.into_iter().map(|index| waiting[index].clone());
-        // Some waiters may have left the queue during the read.
-        let matched = matched.filter(|(number, ..)| {
-            let waiter = waiters.get_mut(number);
-            waiter.map(|waiter| waiter.is_reserving = true).is_some()
-        });
-        matched.collect()
+        let mut attempts = Vec::new();
+        for index in matches {
+            let (number, ..) = &waiting[index];
+            // The waiter may have left the queue during the read.
+            if let Some(waiter) = waiters.get_mut(number) {
+                waiter.is_reserving = true;
+                attempts.push(waiting[index].clone());
+            }
+        }
+        attempts
     }
 
     /// Completes a reservation attempt. If it found no job, the client keeps waiting.

@@ -263,10 +263,10 @@ async fn serve_barriers(replica: Replica<Machine>, mut waiting: mpsc::UnboundedR
     let mut readers = Vec::new();
     while waiting.recv_many(&mut readers, usize::MAX).await > 0 {
         let result = replica.read(|_| ()).await;
-        // A reader may have been canceled.
-        readers
-            .drain(..)
-            .for_each(|reader| drop(reader.send(result.clone())));
+        for reader in readers.drain(..) {
+            // The reader may have been canceled.
+            let _ = reader.send(result.clone());
+        }
     }
 }
 

@@ -35,10 +35,10 @@ impl DiskSpace {
             self.0
                 .reports
                 .lock()
-                .insert(query.from.replica, Instant::now())
+                .insert(query.from.replica, Instant::now());
         } else {
-            self.0.reports.lock().remove(&query.from.replica)
-        };
+            self.0.reports.lock().remove(&query.from.replica);
+        }
         encode(self.0.is_cluster_full.load(Relaxed))
     }
 
@@ -49,7 +49,7 @@ impl DiskSpace {
             let status = replica.status();
             if status.leader == Some(status.id) {
                 let since = leader_since.get_or_insert_with(Instant::now);
-                if let Some(successor) = self.lead(&status, since.elapsed() >= REPORT_TTL) {
+                if let Some(successor) = self.assess(&status, since.elapsed() >= REPORT_TTL) {
                     // A failed leadership transfer is retried after the disk reports have been
                     // collected again.
                     let _ = replica.transfer_leadership(Some(successor)).await;
@@ -66,12 +66,15 @@ impl DiskSpace {
     /// Determines whether the cluster is out of disk space. If the leader's disk is full but a
     /// majority of the voters still has space, returns the follower to which leadership should be
     /// transferred.
-    fn lead(&self, status: &Status, has_all_reports: bool) -> Option<ReplicaId> {
+    fn assess(&self, status: &Status, has_all_reports: bool) -> Option<ReplicaId> {
         let mut reports = self.0.reports.lock();
         reports.retain(|_, at| at.elapsed() < REPORT_TTL);
-        let voters = status.members.iter();
-        let voters = voters.filter(|member| member.role == Some(Role::Voter));
-        let voters = Vec::from_iter(voters.map(|member| member.id));
+        let voters: Vec<_> = status
+            .members
+            .iter()
+            .filter(|member| member.role == Some(Role::Voter))
+            .map(|member| member.id)
+            .collect();
         let has_space = |follower: &&Follower| {
             voters.contains(&follower.id) && !reports.contains_key(&follower.id)
         };

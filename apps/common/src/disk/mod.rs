@@ -66,11 +66,9 @@ impl DiskSpace {
         space.0.update(&reserve);
         let state = Arc::downgrade(&space.0);
         thread::Builder::new().name("disk".into()).spawn(move || {
-            while state
-                .upgrade()
-                .map(|state| state.update(&reserve))
-                .is_some()
-            {
+            while let Some(state) = state.upgrade() {
+                state.update(&reserve);
+                drop(state);
                 thread::sleep(INTERVAL);
             }
         })?;
@@ -97,7 +95,11 @@ impl DiskSpace {
     /// space.
     pub fn admit(&self) -> Result<(), DiskFull> {
         self.0.has_new_data.store(true, Relaxed);
-        (!self.is_full()).then_some(()).ok_or(DiskFull)
+        if self.is_full() {
+            Err(DiskFull)
+        } else {
+            Ok(())
+        }
     }
 
     fn is_replica_full(&self) -> bool {

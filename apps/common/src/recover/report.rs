@@ -35,14 +35,18 @@ pub(super) fn compare_with_archive(
     }];
     let later = last_other_timeline(&contents, survivor.cluster)
         .filter(|(time, _)| entry.is_none_or(|entry| entry.time < *time));
-    lines.extend(entry.and_then(|entry| advice(survivor, &entry, later.is_some(), restore)));
-    lines.extend(later.map(|(time, timeline)| {
-        format!(
+    if let Some(entry) = entry
+        && let Some(advice) = advice(survivor, &entry, later.is_some(), restore)
+    {
+        lines.push(advice);
+    }
+    if let Some((time, timeline)) = later {
+        lines.push(format!(
             "Another cluster has archived its state up to {}. If it has replaced this \
              cluster, do not recover; instead, run `{restore} --from-timeline {timeline}`.",
             Utc(time)
-        )
-    }));
+        ));
+    }
     Ok(lines.join("\n") + "\n")
 }
 

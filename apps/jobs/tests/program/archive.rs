@@ -130,7 +130,7 @@ fn every_write_acknowledged_during_shutdown_is_archived() {
         while (&stream).write_all(b"put 0 0 60 1\r\nx\r\n").is_ok() {
             let Some(line) = lines.next() else { return };
             if let Some(id) = line.strip_prefix("INSERTED ") {
-                acknowledge.send(id.to_owned()).expect("send");
+                acknowledge.send(id.to_owned()).unwrap();
             }
         }
     });
@@ -138,11 +138,11 @@ fn every_write_acknowledged_during_shutdown_is_archived() {
         .recv()
         .expect("first write should be acknowledged");
     jobs.terminate();
-    client.join().expect("join");
+    client.join().unwrap();
     let last = acknowledged.iter().last().unwrap_or(first);
 
-    fs::remove_dir_all(cluster.path("1")).expect("remove");
-    cluster.restore_one(1, &["--read-only"]).expect("restore");
+    fs::remove_dir_all(cluster.path("1")).unwrap();
+    cluster.restore_one(1, &["--read-only"]).unwrap();
     let found = send_request(&cluster.serve(&[])[0], &format!("peek {last}"));
     assert!(found.starts_with("FOUND"), "job {last}: {found}");
 }
@@ -199,8 +199,9 @@ fn wiped_majority_names_the_running_survivor() {
     // The pings of a restored cluster do not match the settings of the empty replicas.
     let mut jobs = cluster.lose_all_disks(cluster.start(&[]));
     jobs[2].await_log("has started");
-    jobs.drain(..2).for_each(drop);
-    (1..=2).for_each(|id| cluster.wipe(id));
+    drop(jobs.drain(..2));
+    cluster.wipe(1);
+    cluster.wipe(2);
     for wiped in &[1, 2].map(|id| cluster.serve_one(id, &[])) {
         wiped.await_log("`recover`");
     }

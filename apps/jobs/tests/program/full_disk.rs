@@ -20,7 +20,7 @@ fn put(jobs: &Process, _: u64, bytes: usize) -> Response<u64> {
 }
 
 fn peek(jobs: &Process, ids: &Keys) -> Response<Keys> {
-    let requests = String::from_iter(ids.iter().map(|id| format!("peek {id}\r\n")));
+    let requests: String = ids.iter().map(|id| format!("peek {id}\r\n")).collect();
     let response = jobs.exchange(&(requests + "quit\r\n"));
     ensure(!response.contains("INTERNAL_ERROR"), "read failed")?;
     let id = |line: &str| line.strip_prefix("FOUND ")?.split(' ').next()?.parse().ok();

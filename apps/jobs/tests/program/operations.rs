@@ -9,7 +9,7 @@ use std::time::Duration;
 use apps_common::Connector;
 use apps_testing::data_dir::check_backup_is_restored;
 use apps_testing::tls::{self, PEER, SERVER, connector, exchange};
-use apps_testing::{Cluster, Process};
+use apps_testing::{Cluster, Process, ensure};
 use littleraft_test_support::{eventually, free_address};
 
 use crate::JOBS;
@@ -23,11 +23,12 @@ fn cluster(size: u64) -> Cluster {
 }
 
 fn admin(cluster: &Cluster, command: &str) -> Result<String, String> {
-    cluster.run(&Vec::from_iter(command.split(' ').chain(PEER)))
+    let arguments: Vec<_> = command.split(' ').chain(PEER).collect();
+    cluster.run(&arguments)
 }
 
-fn containing(text: String, expected: &str) -> Result<(), String> {
-    text.contains(expected).then_some(()).ok_or(text)
+fn ensure_contains(text: String, expected: &str) -> Result<(), String> {
+    ensure(text.contains(expected), text)
 }
 
 /// Waits until the members are the voters with the given single-digit IDs.
@@ -35,9 +36,7 @@ fn await_voters(cluster: &Cluster, expected: &str) {
     eventually(|| {
         let list = admin(cluster, "member list")?;
         let ids: String = list.lines().skip(1).map(|line| &line[..1]).collect();
-        (ids == expected && !list.contains("learner"))
-            .then_some(())
-            .ok_or(list)
+        ensure(ids == expected && !list.contains("learner"), list)
     });
 }
 
@@ -45,7 +44,7 @@ fn await_voters(cluster: &Cluster, expected: &str) {
 fn members_are_added_replaced_and_removed() {
     let cluster = cluster(1);
     let first = cluster.serve_one(1, &PEER);
-    eventually(|| containing(first.exchange(PUT), "INSERTED"));
+    eventually(|| ensure_contains(first.exchange(PUT), "INSERTED"));
     let second = cluster.join(2, free_address(), &PEER);
     await_voters(&cluster, "12");
 
@@ -54,12 +53,12 @@ fn members_are_added_replaced_and_removed() {
     eventually(|| admin(&cluster, &format!("member replace 2 3={address}")));
     let third = cluster.join(3, address, &PEER);
     await_voters(&cluster, "13");
-    eventually(|| containing(second.log(), "replica 2 has stopped"));
-    eventually(|| containing(third.exchange("peek 1\r\nquit\r\n"), "FOUND 1"));
+    eventually(|| ensure_contains(second.log(), "replica 2 has stopped"));
+    eventually(|| ensure_contains(third.exchange("peek 1\r\nquit\r\n"), "FOUND 1"));
 
     let add = format!("member add 4={}", free_address());
     eventually(|| admin(&cluster, &add));
-    containing(admin(&cluster, "status").unwrap_err(), "of 3 replicas").unwrap();
+    ensure_contains(admin(&cluster, "status").unwrap_err(), "of 3 replicas").unwrap();
     eventually(|| admin(&cluster, "member remove 4"));
     await_voters(&cluster, "13");
 }
@@ -72,7 +71,7 @@ fn leader_and_timing_can_be_changed() {
     eventually(|| admin(&cluster, "timing set --election 3s"));
     eventually(|| {
         let rejected = admin(&cluster, "timing set --heartbeat 1s");
-        containing(rejected.unwrap_err(), "five times")
+        ensure_contains(rejected.unwrap_err(), "five times")
     });
     let timing = eventually(|| admin(&cluster, "timing get"));
     assert_eq!(timing, "heartbeat interval: 50ms\nelection timeout: 3s\n");
@@ -81,10 +80,10 @@ fn leader_and_timing_can_be_changed() {
         eventually(|| {
             admin(&cluster, &format!("move-leader {id}"))?;
             let status = admin(&cluster, "status")?;
-            containing(status.lines().nth(id).unwrap().into(), "leader")
+            ensure_contains(status.lines().nth(id).unwrap().into(), "leader")
         });
     }
-    eventually(|| containing(admin(&cluster, "move-leader 9").unwrap_err(), "not a voter"));
+    eventually(|| ensure_contains(admin(&cluster, "move-leader 9").unwrap_err(), "not a voter"));
 }
 
 #[test]
@@ -96,7 +95,7 @@ fn priority_moves_leadership() {
         eventually(|| admin(&cluster, &format!("member set-priority {id} {id}")));
         eventually(|| {
             let status = admin(&cluster, "status")?;
-            containing(status.lines().nth(id).unwrap().into(), "leader")
+            ensure_contains(status.lines().nth(id).unwrap().into(), "leader")
         });
     }
 }
@@ -115,7 +114,7 @@ fn administration_requires_a_peer_certificate() {
     ];
     for flags in [&[][..], &untrusted] {
         let error = cluster.run(&[&add, flags].concat()).unwrap_err();
-        containing(error, "cannot reach a replica").unwrap();
+        ensure_contains(error, "cannot reach a replica").unwrap();
     }
     await_voters(&cluster, "1");
 }
@@ -151,7 +150,7 @@ fn administration_requires_the_token() {
     }
     fs::write(cluster.path("wrong"), "wrong").unwrap();
     let error = cluster.run(&["status", "--admin-token-file=wrong"]);
-    containing(error.unwrap_err(), "invalid admin token").unwrap();
+    ensure_contains(error.unwrap_err(), "invalid admin token").unwrap();
     assert_eq!(state(), before);
 
     send("/members", &bearer("admin-secret"), add, " 200 ");
@@ -200,7 +199,7 @@ fn admin_port_needs_a_credential() {
     cluster.admin_token_file = None;
     let listen = ["--listen=127.0.0.1:0", "--listen-admin=127.0.0.1:0"];
     let error = cluster.run_for(1, &["serve", "--with-parent", listen[0], listen[1]]);
-    containing(error.unwrap_err(), "--listen-admin requires").unwrap();
+    ensure_contains(error.unwrap_err(), "--listen-admin requires").unwrap();
 }
 
 #[test]
@@ -210,7 +209,7 @@ fn replica_is_removed_through_its_own_endpoint() {
     eventually(|| admin(&cluster, "status"));
     let output = eventually(|| admin(&cluster, "member remove 1"));
     assert_eq!(output, "removed replica 1\n");
-    eventually(|| containing(replicas[0].log(), "replica 1 has stopped"));
+    eventually(|| ensure_contains(replicas[0].log(), "replica 1 has stopped"));
 }
 
 #[test]
@@ -232,7 +231,7 @@ fn client_port_verifies_and_reloads_certificates() {
 #[test]
 fn sigterm_completes_requests_and_disconnects_idle_clients() {
     let mut jobs = Process::start(JOBS, &[]);
-    eventually(|| containing(jobs.exchange(PUT), "INSERTED"));
+    eventually(|| ensure_contains(jobs.exchange(PUT), "INSERTED"));
     let connect = |request: &str, response: &str| {
         let mut stream = TcpStream::connect(jobs.address).unwrap();
         stream.write_all(request.as_bytes()).unwrap();
@@ -246,13 +245,13 @@ fn sigterm_completes_requests_and_disconnects_idle_clients() {
     );
     // Once the tube exists, the replica has also begun to read the `put` in the same packet.
     let mut producer = connect("use marker\r\nput 0 0 60 2\r\nx", "");
-    eventually(|| containing(jobs.exchange("list-tubes\r\nquit\r\n"), "marker"));
+    eventually(|| ensure_contains(jobs.exchange("list-tubes\r\nquit\r\n"), "marker"));
 
     jobs.terminate_during(|_| {
         assert_eq!(read_to_string(idle).unwrap(), "");
         assert_eq!(read_to_string(worker).unwrap(), "");
         producer.write_all(b"y\r\n").unwrap();
-        containing(read_to_string(producer).unwrap(), "INSERTED").unwrap();
+        ensure_contains(read_to_string(producer).unwrap(), "INSERTED").unwrap();
     });
 }
 
@@ -271,7 +270,7 @@ fn stats_has_all_fields_of_beanstalkd() {
     let jobs = Process::start(JOBS, &[]);
     let stats = eventually(|| {
         let stats = jobs.exchange("stats\r\nquit\r\n");
-        containing(stats.clone(), "OK ").map(|()| stats)
+        ensure_contains(stats.clone(), "OK ").map(|()| stats)
     });
     for field in fields.split(' ') {
         assert!(stats.contains(&format!("\n{field}: ")), "{field}: {stats}");
@@ -281,7 +280,7 @@ fn stats_has_all_fields_of_beanstalkd() {
 #[test]
 fn sigint_stops_the_replica_cleanly() {
     let mut jobs = Process::start(JOBS, &[]);
-    eventually(|| containing(jobs.exchange(PUT), "INSERTED"));
+    eventually(|| ensure_contains(jobs.exchange(PUT), "INSERTED"));
     jobs.stop_with("INT", |_| {});
 }
 
@@ -293,17 +292,17 @@ fn incomplete_cluster_logs_the_missing_member_and_stops_on_sigterm() {
         .into_iter()
         .rev()
     {
-        eventually(|| containing(jobs.log(), "needs all initial members; waiting for"));
+        eventually(|| ensure_contains(jobs.log(), "needs all initial members; waiting for"));
         jobs.terminate();
         assert!(!jobs.log().contains("has started"), "{}", jobs.log());
     }
     let replicas = cluster.serve(&[]);
-    eventually(|| containing(replicas[0].exchange(PUT), "INSERTED"));
+    eventually(|| ensure_contains(replicas[0].exchange(PUT), "INSERTED"));
 }
 
 #[test]
 fn backup_is_restored() {
-    let write = |jobs: &Process, _| containing(jobs.exchange(PUT), "INSERTED");
+    let write = |jobs: &Process, _| ensure_contains(jobs.exchange(PUT), "INSERTED");
     let count = |jobs: &Process| {
         let found = jobs.exchange("peek 1\r\npeek 2\r\nquit\r\n");
         Ok(found
@@ -324,7 +323,7 @@ fn joining_replica_answers_probes_and_disconnects_clients() {
     };
     probe("/health", " 200 ");
     probe("/ready", "needs all initial members");
-    containing(cluster.run(&["status"]).unwrap_err(), "only 0 of 2").unwrap();
+    ensure_contains(cluster.run(&["status"]).unwrap_err(), "only 0 of 2").unwrap();
     let client = TcpStream::connect(jobs.address).unwrap();
     client
         .set_read_timeout(Some(Duration::from_secs(120)))
@@ -336,7 +335,7 @@ fn joining_replica_answers_probes_and_disconnects_clients() {
 fn metrics_cover_requests_disk_events_and_archive() {
     let cluster = cluster(1);
     let jobs = cluster.start(&[]).remove(0);
-    containing(jobs.exchange(&format!("nonsense\r\n{PUT}")), "INSERTED").unwrap();
+    ensure_contains(jobs.exchange(&format!("nonsense\r\n{PUT}")), "INSERTED").unwrap();
     let mut stream = TcpStream::connect(cluster.endpoint).unwrap();
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
     let metrics = read_to_string(stream).unwrap();
@@ -364,7 +363,7 @@ fn jobs_of_a_removed_replica_are_released() {
     let cluster = cluster(3);
     let mut replicas = cluster.serve(&PEER);
     eventually(|| {
-        containing(
+        ensure_contains(
             replicas[2].exchange("put 0 0 86400 1\r\nx\r\nquit\r\n"),
             "INSERTED",
         )
@@ -372,8 +371,8 @@ fn jobs_of_a_removed_replica_are_released() {
     let mut worker = TcpStream::connect(replicas[2].address).unwrap();
     worker.write_all(b"reserve-job 1\r\n").unwrap();
     let stats = |replica: &Process| replica.exchange("stats-job 1\r\nquit\r\n");
-    eventually(|| containing(stats(&replicas[0]), "state: reserved"));
+    eventually(|| ensure_contains(stats(&replicas[0]), "state: reserved"));
     replicas.pop();
     eventually(|| admin(&cluster, "member remove 3"));
-    eventually(|| containing(stats(&replicas[0]), "state: ready"));
+    eventually(|| ensure_contains(stats(&replicas[0]), "state: ready"));
 }

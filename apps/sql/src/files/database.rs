@@ -156,11 +156,11 @@ impl Database {
         }
         let is_up_to_date = stored.index.load(Ordering::SeqCst) >= expected.index;
         if let Some(file) = open.as_ref() {
-            return stored.detect_corruption(
-                is_up_to_date
-                    .then(|| Arc::clone(file))
-                    .ok_or_else(missing_changes_error),
-            );
+            return if is_up_to_date {
+                Ok(Arc::clone(file))
+            } else {
+                stored.detect_corruption(Err(missing_changes_error()))
+            };
         }
         let file = Arc::new(stored.detect_corruption(self.open_file(&stored, expected))?);
         *open = Some(Arc::clone(&file));
@@ -394,12 +394,8 @@ impl Database {
                 if !error.is_corruption() && !matches!(error, PagesError::Outdated) {
                     return Err(error);
                 }
-                let text = format!("the fork could not be copied locally: {error}");
-                drop(
-                    target
-                        .stored()
-                        .detect_corruption::<()>(Err(PagesError::Corrupt(text))),
-                );
+                let reason = format!("the fork could not be copied locally: {error}");
+                target.stored().mark_corrupt(&reason);
             }
         }
         target.set_expected(stamp);
@@ -411,9 +407,11 @@ impl Database {
         let prepared = self.copy.lock().take();
         let copy = prepared.map_or_else(|| RunningCopy::new(file, &self.env.directory), Ok);
         let new = copy?.finish()?;
-        (new.stamp == stamp)
-            .then_some(new)
-            .ok_or(PagesError::Outdated)
+        if new.stamp == stamp {
+            Ok(new)
+        } else {
+            Err(PagesError::Outdated)
+        }
     }
 }
 
@@ -475,9 +473,10 @@ impl Env {
         let attempts = 2 * self.open.lock().len();
         for _ in 0..attempts {
             let mut open = self.open.lock();
-            let Some(oldest) = (open.len() > count).then(|| open.pop_front()).flatten() else {
+            if open.len() <= count {
                 return;
-            };
+            }
+            let oldest = open.pop_front().expect("queue should not be empty");
             drop(open);
             if oldest
                 .upgrade()

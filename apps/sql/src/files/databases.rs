@@ -56,7 +56,7 @@ impl Databases {
             open_max: OPEN_MAX.min(files_max / FILES_PER_DATABASE) as usize,
         });
         let paths = files_with_prefix(&directory.join(DATABASES), "")?;
-        let mut names = Vec::from_iter(paths.iter().filter_map(|path| FileName::of(path)));
+        let mut names: Vec<_> = paths.iter().filter_map(|path| FileName::of(path)).collect();
         names.sort();
         let mut all = BTreeMap::new();
         for name in names {
@@ -84,7 +84,9 @@ impl Databases {
     fn repeat(self: &Arc<Self>, name: &str, interval: Duration, work: fn(&Self)) -> io::Result<()> {
         let databases = Arc::downgrade(self);
         let repeat = move || {
-            while databases.upgrade().map(|strong| work(&strong)).is_some() {
+            while let Some(databases) = databases.upgrade() {
+                work(&databases);
+                drop(databases);
                 thread::sleep(interval);
             }
         };
@@ -125,7 +127,8 @@ impl Databases {
     fn verify_due(&self) {
         // Use weak references, so that a database that is deleted during a long verification pass
         // can be removed before the pass ends.
-        for database in Vec::from_iter(self.all().iter().map(Arc::downgrade)) {
+        let databases: Vec<_> = self.all().iter().map(Arc::downgrade).collect();
+        for database in databases {
             let started_at = Instant::now();
             let Some(database) = database.upgrade().filter(|candidate| is_due(candidate)) else {
                 continue;
@@ -174,7 +177,11 @@ impl Databases {
     /// Removes the databases whose IDs match `is_deleted`. Each file is deleted once it is no
     /// longer in use.
     pub fn remove(&self, is_deleted: impl Fn(u64) -> bool) {
-        let deleted = Vec::from_iter(self.all.lock().extract_if(.., |id, _| is_deleted(*id)));
+        let deleted: Vec<_> = self
+            .all
+            .lock()
+            .extract_if(.., |id, _| is_deleted(*id))
+            .collect();
         for (_, database) in deleted {
             database.stored().mark_obsolete();
         }
@@ -188,7 +195,8 @@ impl Databases {
 }
 
 fn is_due(database: &Database) -> bool {
-    let (expected, Some(index)) = (database.expected().index, database.index()) else {
+    let expected = database.expected().index;
+    let Some(index) = database.index() else {
         return false;
     };
     let is_old = |time: Option<Instant>| time.is_none_or(|time| time.elapsed() > REVERIFY_INTERVAL);

@@ -276,7 +276,8 @@ impl OpenFile {
     /// Returns an error if the WAL index cannot be read.
     pub fn watch_changes(&self) -> Result<Arc<ChangedPages>, PagesError> {
         let mut state = self.state.lock();
-        let changed = Arc::new(Mutex::new(BTreeSet::from_iter(self.frames.all()?)));
+        let pages: BTreeSet<u32> = self.frames.all()?.into_iter().collect();
+        let changed = Arc::new(Mutex::new(pages));
         state.watchers.push(Arc::downgrade(&changed));
         Ok(changed)
     }

@@ -105,11 +105,16 @@ impl StoredFile {
             Err(error) if error.is_corruption() => error.to_string(),
             other => return other,
         };
-        if self.corruption.set(reason.clone()).is_ok() {
+        self.mark_corrupt(&reason);
+        Err(PagesError::Corrupt(reason))
+    }
+
+    /// Marks the file as corrupt, which starts its repair. Only the first `reason` is recorded.
+    pub fn mark_corrupt(&self, reason: &str) {
+        if self.corruption.set(reason.to_owned()).is_ok() {
             apps_common::log!("database {} is corrupt: {reason}", self.name.database);
             self.on_corruption.notify_one();
         }
-        Err(PagesError::Corrupt(reason))
     }
 
     /// Marks the file for removal once it is no longer in use.

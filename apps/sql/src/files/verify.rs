@@ -27,8 +27,11 @@ impl OpenFile {
         } else {
             // Keep the hashes that were recorded when changes were applied, because they may be
             // newer than the view.
-            let unknown = hashes.iter_mut().zip(found).filter(|(hash, _)| **hash == 0);
-            unknown.for_each(|(hash, found)| *hash = found);
+            for (hash, found) in hashes.iter_mut().zip(found) {
+                if *hash == 0 {
+                    *hash = found;
+                }
+            }
         }
         Ok(Instant::now())
     }

@@ -105,12 +105,8 @@ pub async fn receive(
         if let Err(failure) = check(length) {
             // Drain the body before returning the error, because most clients read the response
             // only after they have sent the whole request.
-            drop(
-                timeout(STALL_TIMEOUT, async {
-                    while let Some(Ok(_)) = body.next().await {}
-                })
-                .await,
-            );
+            let drain = async { while let Some(Ok(_)) = body.next().await {} };
+            let _ = timeout(STALL_TIMEOUT, drain).await;
             return Err(failure);
         }
         out.write_all(&bytes).await?;

@@ -119,7 +119,9 @@ pub async fn forward_upload(
     };
     let sent = tokio::select! {
         sent = api.peers.send(leader, prepare_forward(request, term, 0)) => sent,
-        isolated = until_isolated(&api.service.replica) => return Err(Failure::outcome_unknown(isolated)),
+        isolated = until_isolated(&api.service.replica) => {
+            return Err(Failure::outcome_unknown(isolated));
+        }
     };
     match sent {
         Ok(response) => Ok(response.map(Body::new)),

@@ -57,6 +57,7 @@ use crate::statements::streams::Streams;
 
 /// The maximum number of idle streams. The number is limited because each stream keeps files open.
 const STREAMS_MAX: usize = 4_000;
+
 impl Api {
     /// Creates the shared state.
     pub fn new(service: Arc<Service>, options: ApiOptions) -> Arc<Self> {

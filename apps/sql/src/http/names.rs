@@ -68,9 +68,11 @@ fn from_headers(headers: &HeaderMap, domain: Option<&str>) -> Result<String, Fai
 /// Returns an error if the name is invalid.
 pub fn check(name: &str) -> Result<(), Failure> {
     let text = "invalid database name; use 1 to 63 letters, digits, `-` and `_`";
-    is_name(name)
-        .then_some(())
-        .ok_or_else(|| Failure::invalid(text))
+    if is_name(name) {
+        Ok(())
+    } else {
+        Err(Failure::invalid(text))
+    }
 }
 
 /// Responds to a request for an unknown path. The message includes a hint, because some clients

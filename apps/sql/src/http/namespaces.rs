@@ -178,7 +178,7 @@ pub async fn fork(
 }
 
 pub(super) fn dispatch(service: &Service, action: Action, origin: Origin) -> Result<(), Failure> {
-    let receipts = Vec::from_iter(origin.receipt(Some(Bytes::new())));
+    let receipts = origin.receipt(Some(Bytes::new())).into_iter().collect();
     service.dispatch(Command { action, receipts }, origin.term)
 }
 
@@ -214,5 +214,9 @@ fn check_token(api: &Api, token: &str) -> Result<(), Failure> {
     let text = format!(
         "a token must have at least {TOKEN_BYTES_MIN} printable ASCII characters and no spaces"
     );
-    is_valid.then_some(()).ok_or_else(|| Failure::invalid(text))
+    if is_valid {
+        Ok(())
+    } else {
+        Err(Failure::invalid(text))
+    }
 }

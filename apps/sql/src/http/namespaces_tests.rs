@@ -139,8 +139,9 @@ fn databases_are_created_forked_and_deleted() {
     assert_eq!(results[0]["rows"][0][0]["value"], "2");
     assert_eq!(database.rows(), [1]);
     assert_eq!(database.names(), ["copy", "default"]);
-    let statuses = [(); 2].map(|()| database.send("DELETE", "/v1/namespaces/copy", ()).0);
-    assert_eq!(statuses, [200, 404]);
+    for status in [200, 404] {
+        assert_eq!(database.send("DELETE", "/v1/namespaces/copy", ()).0, status);
+    }
     assert_eq!(database.send("GET", "/dev/copy/file", ()).0, 404);
 }
 

@@ -75,15 +75,8 @@ async fn check_all_have_tokens(api: &Api) -> Result<(), Failure> {
 
 /// Sets the policy of a new cluster from this replica's flags.
 pub(super) async fn initialize(api: Arc<Api>) {
-    let replica = &api.service.replica;
     let has_token = !api.options.tokens.is_empty();
-    while api.service.barrier().await.is_err()
-        || requires_token(&api).is_none()
-            && replica
-                .propose(Action::InitializePolicy(has_token).into())
-                .await
-                .is_err()
-    {
+    while try_initialize(&api, has_token).await.is_err() {
         sleep(INTERVAL).await;
     }
     if has_token && requires_token(&api) == Some(false) {
@@ -92,6 +85,16 @@ pub(super) async fn initialize(api: Arc<Api>) {
              --token-file serves anonymous clients; POST {{\"require_auth\": true}} to /v1/policy"
         );
     }
+}
+
+/// Proposes the initial policy, unless the cluster already has one.
+async fn try_initialize(api: &Api, has_token: bool) -> Result<(), Failure> {
+    api.service.barrier().await?;
+    if requires_token(api).is_none() {
+        let action = Action::InitializePolicy(has_token);
+        api.service.replica.propose(action.into()).await?;
+    }
+    Ok(())
 }
 
 /// Returns an error once the cluster requires a token that this replica lacks. The replica must

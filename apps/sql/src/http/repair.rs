@@ -84,8 +84,11 @@ pub async fn send(
 
 /// Rejects a request from a replica of another cluster.
 pub fn check_cluster_id(api: &Api, cluster: u64) -> Result<(), StatusCode> {
-    let is_same_cluster = cluster == api.service.replica.status().cluster_id;
-    is_same_cluster.then_some(()).ok_or(StatusCode::NOT_FOUND)
+    if cluster == api.service.replica.status().cluster_id {
+        Ok(())
+    } else {
+        Err(StatusCode::NOT_FOUND)
+    }
 }
 
 async fn repair_loop(api: Arc<Api>) {
@@ -114,14 +117,8 @@ async fn repair_loop(api: Arc<Api>) {
 
 /// Returns whether the database was fetched from another replica.
 async fn repair(api: &Arc<Api>, database: &Arc<Database>) -> bool {
-    let mut others = Vec::from_iter(
-        api.service
-            .replica
-            .status()
-            .members
-            .iter()
-            .map(|member| member.id),
-    );
+    let members = api.service.replica.status().members;
+    let mut others: Vec<_> = members.iter().map(|member| member.id).collect();
     others.retain(|id| *id != api.id);
     others.shuffle(&mut rand::rng());
     let name = &database.name;

@@ -115,7 +115,10 @@ fn response_size_limit_covers_the_whole_pipeline() {
         "SELECT zeroblob(67000000)",
         "SELECT 1",
     ]);
-    let codes = Vec::from_iter(results.iter().map(|result| result["code"].as_str()));
+    let codes: Vec<_> = results
+        .iter()
+        .map(|result| result["code"].as_str())
+        .collect();
     assert_eq!(codes, [None, Some("RESPONSE_TOO_LARGE"), None]);
 }
 
@@ -137,7 +140,7 @@ fn column_names_and_errors_count_toward_the_response_limit() {
             let request = serde_json::from_value(request).unwrap();
             hrana::handle(&mut session, &request)
         };
-        let results = Vec::from_iter(requests.into_iter().map(handle));
+        let results: Vec<_> = requests.into_iter().map(handle).collect();
         let last = serde_json::to_string(&results[71]).unwrap();
         assert!(last.contains("response too large"), "{entry}");
     }
@@ -147,7 +150,7 @@ fn column_names_and_errors_count_toward_the_response_limit() {
 fn transaction_expires_when_the_stream_limit_is_reached() {
     let database = TestDatabase::new();
     let streams = Streams::new(2);
-    let batons = [(); 2].map(|()| {
+    let batons: [_; 2] = std::array::from_fn(|_| {
         let mut session = database.session();
         assert_eq!(code(&mut session, "BEGIN"), None);
         streams

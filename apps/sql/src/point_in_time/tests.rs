@@ -14,7 +14,6 @@ use tempfile::TempDir;
 
 use super::ArchivedDatabase;
 use crate::files::new_file::NewFile;
-use crate::files::pages::PagesError;
 use crate::files::view::View;
 use crate::fixtures::{TestReplica, options_in, parse};
 use crate::state::catalog::{DEFAULT, NewSettings};
@@ -125,7 +124,7 @@ impl TestCluster {
             snapshot_interval: Duration::ZERO,
             ..Settings::default()
         };
-        cluster.archiver = cluster.archive.write(&cluster.replica, settings).ok();
+        cluster.archiver = Some(cluster.archive.write(&cluster.replica, settings).unwrap());
         cluster.finish_snapshot();
         cluster
     }
@@ -194,7 +193,7 @@ fn omitted_database_is_replayed_from_the_previous_snapshot() {
     cluster.finish_snapshot();
     cluster.write("UPDATE t SET x = 'new'");
     let stored = cluster.files.lock().database(DEFAULT).stored();
-    drop(stored.detect_corruption::<()>(Err(PagesError::corrupt("injected corruption"))));
+    stored.mark_corrupt("injected corruption");
     cluster.finish_snapshot();
     assert_eq!(cluster.row(DEFAULT).as_deref(), Ok("new"));
 }
@@ -213,7 +212,7 @@ fn corrupt_database_is_rejected_until_the_next_snapshot() {
     let view = database.open().and_then(View::open).unwrap();
     view.write_to(&mut copy).unwrap();
     let stored = database.stored();
-    drop(stored.detect_corruption::<()>(Err(PagesError::corrupt("checksum mismatch"))));
+    stored.mark_corrupt("checksum mismatch");
     cluster.finish_snapshot();
     let errors = [
         cluster

@@ -34,12 +34,18 @@ fn insert(rows: u32) -> String {
 }
 
 /// A leader and its log.
-struct Leader(TestReplica, Vec<Action>);
+struct Leader {
+    replica: TestReplica,
+    log: Vec<Action>,
+}
 
 impl Leader {
     /// Creates a leader with these databases, each of which has the table `t`.
     fn with(names: &[&str]) -> Self {
-        let mut leader = Self(TestReplica::new(), Vec::new());
+        let mut leader = Self {
+            replica: TestReplica::new(),
+            log: Vec::new(),
+        };
         for name in names {
             leader.apply(create(name));
             leader.write(name, TABLE);
@@ -48,17 +54,17 @@ impl Leader {
     }
 
     fn apply(&mut self, action: Action) {
-        assert!(self.0.apply(&action), "{action:?}");
-        self.1.push(action);
+        assert!(self.replica.apply(&action), "{action:?}");
+        self.log.push(action);
     }
 
     fn write(&mut self, name: &str, sql: &str) {
-        self.apply(self.0.write_to(name, sql));
+        self.apply(self.replica.write_to(name, sql));
     }
 
     /// Applies the entries that a replica is missing.
-    fn feed(&self, mut replica: TestReplica) -> TestReplica {
-        for action in &self.1[replica.index as usize..] {
+    fn replicate_to(&self, mut replica: TestReplica) -> TestReplica {
+        for action in &self.log[replica.index as usize..] {
             assert!(replica.apply(action));
         }
         replica
@@ -68,7 +74,7 @@ impl Leader {
     fn snapshot(&self, recipient: Inventory) -> (u64, impl Snapshot + use<>) {
         let query_inventory = Box::new(move |_| recipient.clone());
         assert!(
-            self.0
+            self.replica
                 .machine
                 .local
                 .request_inventory
@@ -76,8 +82,8 @@ impl Leader {
                 .is_ok()
         );
         (
-            self.0.index,
-            self.0
+            self.replica.index,
+            self.replica
                 .machine
                 .snapshot_for(ReplicaId(2))
                 .expect("snapshot should succeed"),
@@ -120,7 +126,7 @@ fn copy_of(replica: &TestReplica, name: &str, for_replica: &TestReplica) -> NewF
         .expect("database should be intact")
 }
 
-fn files(replica: &TestReplica) -> usize {
+fn file_count(replica: &TestReplica) -> usize {
     fs::read_dir(replica.dir.path().join("databases"))
         .expect("directory should exist")
         .count()
@@ -130,12 +136,12 @@ fn files(replica: &TestReplica) -> usize {
 fn late_change_does_not_affect_a_recreated_database() {
     let mut leader = Leader::with(&[]);
     leader.apply(create("a"));
-    let delayed = leader.0.write_to("a", TABLE);
-    assert!(!leader.0.apply(&create("a")) && !leader.0.apply(&create("../a")));
+    let delayed = leader.replica.write_to("a", TABLE);
+    assert!(!leader.replica.apply(&create("a")) && !leader.replica.apply(&create("../a")));
     leader.apply(Action::Delete("a".to_owned()));
     leader.apply(create("a"));
-    assert!(!leader.0.apply(&delayed));
-    assert!(leader.0.dump_of("a").is_empty());
+    assert!(!leader.replica.apply(&delayed));
+    assert!(leader.replica.dump_of("a").is_empty());
 }
 
 #[test]
@@ -144,9 +150,12 @@ fn deletion_removes_only_that_database_file() {
     leader.apply(Action::Delete("a".to_owned()));
     leader.apply(create("c"));
     leader.write("c", TABLE);
-    let replica = leader.feed(TestReplica::new()).restart(|_| {});
-    assert_eq!((replica.index, files(&replica)), (5, 2));
-    assert_eq!(leader.feed(replica).dump_of("c"), leader.0.dump_of("c"));
+    let replica = leader.replicate_to(TestReplica::new()).restart(|_| {});
+    assert_eq!((replica.index, file_count(&replica)), (5, 2));
+    assert_eq!(
+        leader.replicate_to(replica).dump_of("c"),
+        leader.replica.dump_of("c")
+    );
 }
 
 #[test]
@@ -155,47 +164,47 @@ fn fork_has_the_source_state_at_its_entry() {
     // The first change is checkpointed to the main file, and the second stays in the WAL.
     leader.write("a", &insert(1_500));
     leader.write("a", "UPDATE t SET x = 'second' WHERE rowid = 2");
-    let expected = leader.0.database("a").with_copy(|| {
+    let expected = leader.replica.database("a").with_copy(|| {
         leader.write("a", &insert(1_500));
         leader.write("a", "DELETE FROM t WHERE rowid > 10");
         leader.apply(fork("a", "b"));
-        leader.0.dump_of("a")
+        leader.replica.dump_of("a")
     });
     let mut expected = expected.expect("copy should succeed");
     leader.write("a", "DELETE FROM t");
     // The follower has not prepared a copy in advance. After the follower restarts, its source
     // database is ahead of the fork entry.
-    let follower = leader.feed(leader.feed(TestReplica::new()).restart(|_| {}));
-    assert!(leader.0.dump_of("b") == expected && follower.dump_of("b") == expected);
+    let follower = leader.replicate_to(leader.replicate_to(TestReplica::new()).restart(|_| {}));
+    assert!(leader.replica.dump_of("b") == expected && follower.dump_of("b") == expected);
 
     leader.write("b", "CREATE TABLE u (x)");
     expected.push("u: []".to_owned());
-    assert!(leader.feed(follower).dump_of("b") == expected);
-    assert_eq!(leader.0.dump_of("a"), ["t: []"]);
+    assert!(leader.replicate_to(follower).dump_of("b") == expected);
+    assert_eq!(leader.replica.dump_of("a"), ["t: []"]);
 }
 
 #[test]
 fn corrupt_database_is_isolated_and_repaired_under_writes() {
     let mut leader = Leader::with(&["a", "b"]);
-    let follower = leader.feed(TestReplica::new());
+    let follower = leader.replicate_to(TestReplica::new());
     let path = follower.path("a");
     let follower = follower.restart(|_| corrupt_row(&path));
     for name in ["a", "b"] {
         leader.write(name, &insert(3));
     }
     leader.apply(fork("a", "c"));
-    let follower = leader.feed(follower);
+    let follower = leader.replicate_to(follower);
     assert!(
         ["a", "c"]
             .iter()
             .all(|name| follower.database(name).open().is_err())
     );
-    assert_eq!(follower.dump_of("b"), leader.0.dump_of("b"));
+    assert_eq!(follower.dump_of("b"), leader.replica.dump_of("b"));
 
     let database = follower.database("a");
-    let old = copy_of(&leader.0, "a", &follower);
+    let old = copy_of(&leader.replica, "a", &follower);
     leader.write("a", &insert(3));
-    let follower = leader.feed(follower);
+    let follower = leader.replicate_to(follower);
     assert!(
         database.install(old).is_err(),
         "an outdated copy should be rejected"
@@ -203,13 +212,13 @@ fn corrupt_database_is_isolated_and_repaired_under_writes() {
 
     database.begin_repair();
     leader.write("a", &insert(3));
-    let copy = copy_of(&leader.0, "a", &follower);
+    let copy = copy_of(&leader.replica, "a", &follower);
     leader.write("a", "DELETE FROM t WHERE rowid > 1");
-    let follower = leader.feed(follower);
+    let follower = leader.replicate_to(follower);
     database
         .install(copy)
         .expect("buffered changes should complete the copy");
-    assert_eq!(follower.dump_of("a"), leader.0.dump_of("a"));
+    assert_eq!(follower.dump_of("a"), leader.replica.dump_of("a"));
     assert!(!path.exists());
 }
 
@@ -221,8 +230,8 @@ fn corruption_is_detected_before_a_client_read() {
         let mut leader = Leader::with(&["a", "b"]);
         // A deletion forces a sync.
         leader.apply(Action::Delete("b".to_owned()));
-        let path = leader.0.path("a");
-        let replica = leader.0.restart(|_| corruption(&path));
+        let path = leader.replica.path("a");
+        let replica = leader.replica.restart(|_| corruption(&path));
         let opened = replica.database("a").open_verified();
         assert!(opened.is_err_and(|error| error.is_corruption()));
     }
@@ -230,7 +239,7 @@ fn corruption_is_detected_before_a_client_read() {
 
 #[test]
 fn leader_does_not_propose_a_corrupt_page() {
-    let leader = Leader::with(&["a"]).0;
+    let leader = Leader::with(&["a"]).replica;
     let database = leader.database("a");
     let file = leader.file("a");
     let checkpoint = "PRAGMA wal_checkpoint(TRUNCATE)";
@@ -248,7 +257,7 @@ fn leader_does_not_propose_a_corrupt_page() {
 fn snapshot_omits_databases_that_the_recipient_has() {
     let mut leader = Leader::with(&["large", "changed", "deleted"]);
     leader.write("large", &insert(100));
-    let mut follower = leader.feed(TestReplica::new());
+    let mut follower = leader.replicate_to(TestReplica::new());
     leader.write("changed", &insert(1));
     leader.apply(Action::Delete("deleted".to_owned()));
     leader.apply(fork("changed", "new"));
@@ -257,16 +266,19 @@ fn snapshot_omits_databases_that_the_recipient_has() {
     let bytes = send(snapshot, &mut follower).expect("transfer should succeed");
     assert!(bytes < 10 * PAGE_BYTES, "{bytes}");
     let follower = follower.restart(|_| {});
-    assert_eq!((follower.index, files(&follower)), (leader.0.index, 3));
+    assert_eq!(
+        (follower.index, file_count(&follower)),
+        (leader.replica.index, 3)
+    );
     for name in ["large", "changed", "new", "empty"] {
-        assert_eq!(follower.dump_of(name), leader.0.dump_of(name));
+        assert_eq!(follower.dump_of(name), leader.replica.dump_of(name));
     }
 }
 
 #[test]
 fn snapshot_that_omits_a_needed_database_is_rejected() {
     let leader = Leader::with(&["a"]);
-    let snapshot = leader.snapshot(inventory(&leader.0.machine.shared.databases));
+    let snapshot = leader.snapshot(inventory(&leader.replica.machine.shared.databases));
     assert!(send(snapshot, &mut TestReplica::new()).is_err());
 }
 
@@ -274,7 +286,7 @@ fn snapshot_that_omits_a_needed_database_is_rejected() {
 fn log_applies_after_a_snapshot_with_newer_or_deleted_files() {
     let mut leader = Leader::with(&["a", "b"]);
     // The snapshot also contains half of a staged change.
-    let [first, last] = staged(leader.0.write(TABLE));
+    let [first, last] = staged(leader.replica.write(TABLE));
     leader.apply(first);
     let snapshot = leader.snapshot(Inventory::new());
     leader.apply(last);
@@ -284,9 +296,9 @@ fn log_applies_after_a_snapshot_with_newer_or_deleted_files() {
     let mut follower = TestReplica::new();
     send(snapshot, &mut follower).expect("transfer should succeed");
     leader.write("a", &insert(2));
-    let follower = leader.feed(follower.restart(|_| {}));
+    let follower = leader.replicate_to(follower.restart(|_| {}));
     for name in [DEFAULT, "a", "c"] {
-        assert_eq!(follower.dump_of(name), leader.0.dump_of(name));
+        assert_eq!(follower.dump_of(name), leader.replica.dump_of(name));
     }
 }
 
@@ -302,14 +314,14 @@ fn corrupt_snapshot_changes_nothing() {
     let offset = bytes.len() - 2;
     bytes[offset] ^= 1;
     assert!(install(index, &bytes, &mut follower).is_err());
-    assert_eq!(files(&follower), 0);
+    assert_eq!(file_count(&follower), 0);
 }
 
 #[test]
 fn receipt_is_recorded_only_if_its_change_applies() {
     let mut replica = TestReplica::new();
     let local = replica.machine.local.clone();
-    let guards = [(); 3].map(|()| local.receipts.register());
+    let guards: [_; 3] = std::array::from_fn(|_| local.receipts.register());
     let action = unstaged(replica.write(TABLE));
     for guard in &guards[..2] {
         let request_id = guard.request_id;
@@ -343,10 +355,13 @@ fn file_is_created_with_its_database() {
 fn unsynced_new_file_is_rebuilt_from_the_log() {
     let leader = Leader::with(&["a"]);
     for length in [0, PAGE_BYTES] {
-        let replica = leader.feed(TestReplica::new());
+        let replica = leader.replicate_to(TestReplica::new());
         let path = replica.path("a");
         let replica = replica.restart(|_| fs::write(path, vec![0; length]).unwrap());
-        assert_eq!(leader.feed(replica).dump_of("a"), leader.0.dump_of("a"));
+        assert_eq!(
+            leader.replicate_to(replica).dump_of("a"),
+            leader.replica.dump_of("a")
+        );
     }
 }
 
@@ -358,6 +373,6 @@ fn restart_replays_the_entries_of_few_databases() {
     for number in 0..FLUSH_EVERY_ACTIVATIONS {
         leader.apply(create(&number.to_string()));
     }
-    let last = leader.0.index;
-    assert_eq!(leader.0.restart(|_| {}).index, last - 1);
+    let last = leader.replica.index;
+    assert_eq!(leader.replica.restart(|_| {}).index, last - 1);
 }

@@ -1,7 +1,6 @@
 //! Tests of the state machine's files: their format and permissions, corruption and I/O errors.
 
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::{fs, io};
 
 use apps_common::Restorable;
@@ -99,22 +98,17 @@ fn fork_can_be_retried_after_an_io_error() {
 
 #[test]
 fn files_are_private() {
-    let files = |directory: &Path| {
-        let dirs = [directory.to_owned(), directory.join("databases")];
-        let files = dirs.map(|dir| fs::read_dir(dir).expect("directory should be readable"));
-        Vec::from_iter(
-            files
-                .into_iter()
-                .flatten()
-                .map(|entry| entry.expect("directory should be readable").path()),
-        )
-    };
     let mut replica = TestReplica::new().restart(|directory| {
         fs::write(directory.join("upload-unfinished"), "").expect("file should be writable");
     });
     let [first, _] = staged(replica.write("CREATE TABLE a (x)"));
     assert!(replica.apply(&first));
-    let files = files(replica.dir.path());
+    let directory = replica.dir.path();
+    let files: Vec<_> = [directory.to_owned(), directory.join("databases")]
+        .iter()
+        .flat_map(|dir| fs::read_dir(dir).unwrap())
+        .map(|entry| entry.unwrap().path())
+        .collect();
     assert_eq!(files.len(), 6, "{files:?}");
     for file in files {
         let mode = file

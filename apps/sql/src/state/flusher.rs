@@ -87,11 +87,16 @@ type Job = (Checkpoint, Vec<PathBuf>);
 
 /// A handle to the sync thread. Dropping it waits for pending work.
 pub struct Flusher {
-    shared: Arc<(Mutex<Shared>, Condvar)>,
+    shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
 
 struct Shared {
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+struct State {
     next: Option<Job>,
     is_closed: bool,
     durable: (LogId, LibraryState),
@@ -106,13 +111,16 @@ impl Flusher {
     /// # Errors
     /// Returns an error if the directory cannot be opened, or the thread cannot be started.
     pub fn start(databases: Arc<Databases>, flushed: &Checkpoint) -> io::Result<Self> {
-        let shared = Shared {
+        let state = State {
             next: None,
             is_closed: false,
             durable: flushed.last_persisted(),
             failure: None,
         };
-        let shared = Arc::new((Mutex::new(shared), Condvar::new()));
+        let shared = Arc::new(Shared {
+            state: Mutex::new(state),
+            changed: Condvar::new(),
+        });
         let dir = File::open(databases.directory())?;
         let thread_shared = Arc::clone(&shared);
         let thread = thread::Builder::new().name("sql-flush".into());
@@ -122,8 +130,8 @@ impl Flusher {
 
     /// Schedules a sync of `state`, replacing any scheduled sync that has not started yet.
     pub fn flush(&self, state: Checkpoint, obsolete: Vec<PathBuf>) {
-        self.shared.0.lock().next = Some((state, obsolete));
-        self.shared.1.notify_all();
+        self.shared.state.lock().next = Some((state, obsolete));
+        self.shared.changed.notify_all();
     }
 
     /// Checks that no sync has failed.
@@ -131,43 +139,49 @@ impl Flusher {
     /// # Errors
     /// Returns the error of the failed sync.
     pub fn check(&self) -> io::Result<()> {
-        let failure = self.shared.0.lock().failure.clone();
-        failure.map(io::Error::other).map_or(Ok(()), Err)
+        match &self.shared.state.lock().failure {
+            Some(failure) => Err(io::Error::other(failure.clone())),
+            None => Ok(()),
+        }
     }
 
     /// Returns the position at which a restart would resume.
     pub fn last_persisted(&self) -> (LogId, LibraryState) {
-        self.shared.0.lock().durable.clone()
+        self.shared.state.lock().durable.clone()
     }
 }
 
 impl Drop for Flusher {
     fn drop(&mut self) {
-        self.shared.0.lock().is_closed = true;
-        self.shared.1.notify_all();
+        self.shared.state.lock().is_closed = true;
+        self.shared.changed.notify_all();
         // The panic hook has already reported any panic.
         drop(self.thread.take().map(JoinHandle::join));
     }
 }
 
-fn run((shared, changed): &(Mutex<Shared>, Condvar), dir: &File, databases: &Databases) {
-    while shared.lock().failure.is_none() {
-        let mut state = shared.lock();
-        changed.wait_while(&mut state, |state| state.next.is_none() && !state.is_closed);
+fn run(shared: &Shared, dir: &File, databases: &Databases) {
+    while shared.state.lock().failure.is_none() {
+        let mut state = shared.state.lock();
+        shared
+            .changed
+            .wait_while(&mut state, |state| state.next.is_none() && !state.is_closed);
         let Some(job) = state.next.take() else {
             return;
         };
         drop(state);
         match flush(&job, dir, databases) {
-            Ok(true) => shared.lock().durable = job.0.last_persisted(),
+            Ok(true) => shared.state.lock().durable = job.0.last_persisted(),
             Ok(false) => {
-                let mut state = shared.lock();
-                changed.wait_while_for(&mut state, |state| !state.is_closed, RETRY_INTERVAL);
+                let mut state = shared.state.lock();
+                shared
+                    .changed
+                    .wait_while_for(&mut state, |state| !state.is_closed, RETRY_INTERVAL);
                 if !state.is_closed {
                     state.next.get_or_insert(job);
                 }
             }
-            Err(error) => shared.lock().failure = Some(format!("sync failed: {error}")),
+            Err(error) => shared.state.lock().failure = Some(format!("sync failed: {error}")),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use apps_common::{DiskSpace, unix_nanos};
 use bytes::Bytes;
@@ -34,9 +35,8 @@ const FLUSH_EVERY_BYTES: usize = 64 << 20;
 /// The number of newly opened files after which the state is synced. A restart opens each database
 /// that the unsynced entries refer to, which takes much longer than replaying an entry.
 pub const FLUSH_EVERY_ACTIVATIONS: u64 = 128;
-/// Staged pages are discarded if no further pages of the same change arrive for this long (ten
-/// minutes, in nanoseconds).
-const STAGING_TIMEOUT: u64 = 600_000_000_000;
+/// Staged pages are discarded if no further pages of the same change arrive for this long.
+const STAGING_TIMEOUT_NANOS: u64 = Duration::from_secs(600).as_nanos() as u64;
 
 /// The parts of the state machine that request handlers read.
 pub struct Shared {
@@ -69,9 +69,10 @@ pub struct Machine {
     flusher: Flusher,
     /// Declared after `flusher`, whose last flush may still remove files.
     _gate: CloseOnDrop,
-    /// The log index at which the last sync began, and the total size of the commands applied since
-    /// then.
-    unflushed: (u64, usize),
+    /// The log index at which the last sync began.
+    flushed_index: u64,
+    /// The total size of the commands applied since the last sync began.
+    unflushed_bytes: usize,
     /// The value of [`Databases::activations`] when the last sync began.
     flushed_activations: u64,
     /// Whether a sync is needed so that obsolete files or a received snapshot can be removed.
@@ -118,7 +119,8 @@ impl Machine {
             staged: StagedPages::open(directory, flushed.staged)?,
             flusher: Flusher::start(Arc::clone(&databases), &flushed)?,
             _gate: CloseOnDrop(databases.gate()),
-            unflushed: (flushed.position.0, 0),
+            flushed_index: flushed.position.0,
+            unflushed_bytes: 0,
             flushed_activations: 0,
             is_flush_due: false,
             shared: Arc::new(Shared {
@@ -333,9 +335,9 @@ impl RawStateMachine for Machine {
     const COMMAND_ENCODING: Encoding<Command> = Command::ENCODING;
 
     fn apply(&mut self, command: Command, context: &Context) -> io::Result<Outcome> {
-        self.unflushed.1 += command.payload_bytes();
+        self.unflushed_bytes += command.payload_bytes();
         let now = unix_nanos(context.time);
-        if now.saturating_sub(self.shared.catalog.lock().staged_at) > STAGING_TIMEOUT {
+        if now.saturating_sub(self.shared.catalog.lock().staged_at) > STAGING_TIMEOUT_NANOS {
             self.discard_staged();
         }
         let outcome = self.dispatch(context.index, now, command.action)?;
@@ -378,10 +380,9 @@ impl RawStateMachine for Machine {
 
 impl DurableStateMachine for Machine {
     fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
-        let (since, bytes) = self.unflushed;
         let activations = self.shared.databases.activations();
-        let is_over_threshold = upto.index >= since + FLUSH_EVERY_ENTRIES
-            || bytes >= FLUSH_EVERY_BYTES
+        let is_over_threshold = upto.index >= self.flushed_index + FLUSH_EVERY_ENTRIES
+            || self.unflushed_bytes >= FLUSH_EVERY_BYTES
             || activations >= self.flushed_activations + FLUSH_EVERY_ACTIVATIONS;
         if is_over_threshold || self.is_flush_due {
             let state = Checkpoint {
@@ -391,7 +392,8 @@ impl DurableStateMachine for Machine {
                 staged: self.staged.progress,
             };
             self.flusher.flush(state, self.staged.earlier_files()?);
-            self.unflushed = (upto.index, 0);
+            self.flushed_index = upto.index;
+            self.unflushed_bytes = 0;
             self.is_flush_due = false;
             self.flushed_activations = activations;
         }
@@ -414,12 +416,10 @@ impl DurableStateMachine for Machine {
 
     fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Snapshot> {
         let local = Arc::clone(&self.local);
-        let query_inventory = move || {
-            local
-                .request_inventory
-                .get()
-                .map(|query_inventory| query_inventory(recipient))
+        let inventory = move || match local.request_inventory.get() {
+            Some(request_inventory) => request_inventory(recipient),
+            None => Inventory::new(),
         };
-        Ok(self.snapshot_with(Box::new(move || query_inventory().unwrap_or_default())))
+        Ok(self.snapshot_with(Box::new(inventory)))
     }
 }

@@ -73,10 +73,11 @@ impl Receipts {
     /// receipt of any pending request.
     pub fn record_gap(&self) {
         let mut statuses = self.0.lock();
-        let pending = statuses
-            .values_mut()
-            .filter(|status| **status == ReceiptStatus::NotCommitted);
-        pending.for_each(|status| *status = ReceiptStatus::Unknown);
+        for status in statuses.values_mut() {
+            if *status == ReceiptStatus::NotCommitted {
+                *status = ReceiptStatus::Unknown;
+            }
+        }
     }
 }
 

@@ -57,7 +57,7 @@ pub fn take(
     frames: &Frames,
     before: u32,
 ) -> Result<(u64, Vec<Page>), PagesError> {
-    let written = written(connection, frames, before);
+    let written = written_pages(connection, frames, before);
     end(connection)?;
     written
 }
@@ -86,16 +86,16 @@ fn end(connection: &Connection) -> rusqlite::Result<()> {
 }
 
 /// Returns the index of the preceding change and the pages that the transaction has written.
-fn written(
+fn written_pages(
     connection: &Connection,
     frames: &Frames,
     before: u32,
 ) -> Result<(u64, Vec<Page>), PagesError> {
     // A savepoint makes full-text tables flush their pending terms.
     connection.execute_batch("SAVEPOINT written; RELEASE written")?;
-    let listed = listed(connection, frames)?;
+    let listed = flush_dirty_pages(connection, frames)?;
     let after = count(connection)?;
-    let mut written = BTreeSet::from_iter(listed.iter().copied());
+    let mut written: BTreeSet<u32> = listed.iter().copied().collect();
     // SQLite writes page 1 only at commit.
     written.insert(1);
     written.extend(numbers(before + 1..=after));
@@ -110,7 +110,7 @@ fn written(
 }
 
 /// Flushes all dirty pages except page 1 to the WAL, and returns their numbers.
-fn listed(connection: &Connection, frames: &Frames) -> Result<Vec<u32>, PagesError> {
+fn flush_dirty_pages(connection: &Connection, frames: &Frames) -> Result<Vec<u32>, PagesError> {
     if connection.is_busy() {
         // The cache flush would skip the pages that a running statement is using.
         return Err(io::Error::other("a statement of the transaction is still running").into());
@@ -125,7 +125,7 @@ fn listed(connection: &Connection, frames: &Frames) -> Result<Vec<u32>, PagesErr
 fn verify_change_tracking(connection: &Connection, frames: &Frames) -> Result<(), PagesError> {
     limit(connection, u32::MAX - 1)?;
     connection.execute_batch("CREATE TABLE little_raft_never_committed (x)")?;
-    if listed(connection, frames)?.is_empty() {
+    if flush_dirty_pages(connection, frames)?.is_empty() {
         let text = "cannot determine which pages have changed; nothing was committed, and this \
                  replica must be restarted";
         Err(io::Error::other(text).into())

@@ -88,20 +88,27 @@ pub struct StatementInfo {
     /// Whether the statement drops a table or view, which SQLite also reports as a deletion of
     /// rows.
     drops: bool,
-    /// The latest step of a trigger that changes rows: the trigger, whether the step inserts, and
-    /// the table.
-    trigger_step: Option<(String, bool, String)>,
+    /// The latest step of a trigger that changes rows.
+    trigger_step: Option<TriggerStep>,
     /// Whether that trigger has an earlier step, whose row count `changes()` then returns.
     has_earlier_step: bool,
     /// The reason why it is denied.
     rejection: Option<String>,
 }
 
+/// A statement in the body of a trigger.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct TriggerStep {
+    trigger: String,
+    table: String,
+    is_insert: bool,
+}
+
 impl StatementInfo {
     /// The authorizer reports an `UPDATE` once per column, so equal steps count as one.
-    fn add_trigger_step(&mut self, step: (String, bool, String)) {
+    fn add_trigger_step(&mut self, step: TriggerStep) {
         if let Some(last) = self.trigger_step.as_ref().filter(|last| **last != step) {
-            self.has_earlier_step = last.0 == step.0;
+            self.has_earlier_step = last.trigger == step.trigger;
         }
         self.trigger_step = Some(step);
     }
@@ -541,8 +548,11 @@ impl State {
             | AuthAction::Update { table_name, .. }
             | AuthAction::Delete { table_name } => {
                 if let Some(trigger) = context.accessor {
-                    let inserts = matches!(context.action, AuthAction::Insert { .. });
-                    info.add_trigger_step((trigger.to_owned(), inserts, table_name.to_owned()));
+                    info.add_trigger_step(TriggerStep {
+                        trigger: trigger.to_owned(),
+                        table: table_name.to_owned(),
+                        is_insert: matches!(context.action, AuthAction::Insert { .. }),
+                    });
                 }
             }
             AuthAction::DropTable { .. }
@@ -566,7 +576,7 @@ impl State {
                 function_name: "changes",
             } => {
                 info.needs_own_connection = true;
-                let trigger = info.trigger_step.as_ref().map(|step| step.0.as_str());
+                let trigger = info.trigger_step.as_ref().map(|step| step.trigger.as_str());
                 info.reads_earlier_changes |= !info.has_earlier_step || trigger != context.accessor;
             }
             _ => {}

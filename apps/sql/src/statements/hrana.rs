@@ -113,14 +113,14 @@ pub fn error(failure: Failure) -> Error {
 
 /// Like [`error`], but omits the message if the response has no room for it.
 fn counted_error(stream: &mut Stream, mut failure: Failure) -> Error {
-    if let Err(too_large) = count(&mut stream.response_bytes, failure.message.len()) {
+    if let Err(too_large) = add_response_bytes(&mut stream.response_bytes, failure.message.len()) {
         failure.message = too_large.message;
     }
     error(failure)
 }
 
 /// Adds to the size of a response, unless that would exceed the limit.
-fn count(total: &mut usize, bytes: usize) -> Result<(), Failure> {
+fn add_response_bytes(total: &mut usize, bytes: usize) -> Result<(), Failure> {
     if *total + bytes > RESPONSE_BYTES_MAX {
         let text = format!("response too large (limit: {RESPONSE_BYTES_MAX} bytes)");
         return Err(Failure::new(codes::RESPONSE_TOO_LARGE, text));
@@ -159,7 +159,7 @@ fn respond(
         StreamRequest::Describe(request) => {
             let sql = text(session.stream(), &request.sql, request.sql_id)?;
             let (result, bytes) = session.describe(&sql, describe)?;
-            count(&mut session.stream().response_bytes, bytes)?;
+            add_response_bytes(&mut session.stream().response_bytes, bytes)?;
             StreamResponse::Describe(DescribeStreamResp { result })
         }
         StreamRequest::StoreSql(request) => {
@@ -251,7 +251,7 @@ fn run(
         statement,
         info,
     } = prepared;
-    count(bytes, column_bytes(statement))?;
+    add_response_bytes(bytes, column_bytes(statement))?;
     let mut rows = Vec::new();
     let mut found = statement.raw_query();
     while let Some(row) = found.next()? {
@@ -263,7 +263,7 @@ fn run(
             // `rusqlite` panics if SQLite cannot allocate the value. `RESPONSE_BYTES_MAX` applies
             // instead.
             let value = value::from_sqlite(memory::unlimited(|| row.get_ref(column))?);
-            count(bytes, value::bytes(&value))?;
+            add_response_bytes(bytes, value::bytes(&value))?;
             values.push(value);
         }
         rows.push(Row { values });

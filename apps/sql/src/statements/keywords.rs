@@ -28,15 +28,20 @@ impl Verb {
         let mut words = words(without_leading_comments(sql));
         let first = words.next().unwrap_or_default();
         let is = |names: &[&str]| is_one_of(first, names);
-        match () {
-            () if is(WRITES) => Self::Write,
-            () if is(&["WITH"]) && words.any(|word| is_one_of(word, WRITES)) => Self::Write,
-            () if is(&["SELECT", "VALUES", "WITH"]) => Self::Read,
-            () if is(&["CREATE", "DROP", "ALTER"]) => Self::Define,
-            () if is(&["BEGIN"]) => Self::Begin,
-            () if is(&["COMMIT", "END"]) => Self::Commit,
-            () if is(&["ROLLBACK"]) => Self::RollBack,
-            () => Self::Other,
+        if is(WRITES) || (is(&["WITH"]) && words.any(|word| is_one_of(word, WRITES))) {
+            Self::Write
+        } else if is(&["SELECT", "VALUES", "WITH"]) {
+            Self::Read
+        } else if is(&["CREATE", "DROP", "ALTER"]) {
+            Self::Define
+        } else if is(&["BEGIN"]) {
+            Self::Begin
+        } else if is(&["COMMIT", "END"]) {
+            Self::Commit
+        } else if is(&["ROLLBACK"]) {
+            Self::RollBack
+        } else {
+            Self::Other
         }
     }
 
@@ -59,7 +64,7 @@ pub fn is_read_only_begin(sql: &str) -> bool {
         .trim_end()
         .trim_end_matches(';')
         .split_ascii_whitespace();
-    let words = Vec::from_iter(words.take(4));
+    let words: Vec<_> = words.take(4).collect();
     let expected = ["BEGIN", "TRANSACTION", "READONLY"];
     words.len() == 3
         && words

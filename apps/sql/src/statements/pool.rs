@@ -86,7 +86,7 @@ impl Pool {
     /// a snapshot until `work` returns.
     pub fn if_no_snapshots(&self, work: impl FnOnce()) {
         let all = self.all_readers.lock();
-        let connections = Vec::from_iter(all.iter().filter_map(|(weak, _)| weak.upgrade()));
+        let connections: Vec<_> = all.iter().filter_map(|(weak, _)| weak.upgrade()).collect();
         let idle = connections
             .iter()
             .map(|connection| connection.try_lock().filter(|guard| !has_snapshot(guard)));

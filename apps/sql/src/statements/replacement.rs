@@ -134,9 +134,11 @@ impl Replacement {
         let pages = once(Ok(first)).chain(others);
         match service.replace(database, (base.index, checksum), pages, None, Vec::new()) {
             Err(failure) if failure.code == codes::OUTCOME_UNKNOWN => {
-                was_applied(service, database, checksum)
-                    .then_some(())
-                    .ok_or(failure)
+                if was_applied(service, database, checksum) {
+                    Ok(())
+                } else {
+                    Err(failure)
+                }
             }
             result => result,
         }

@@ -88,11 +88,14 @@ impl RequestBody {
         };
         let has = |verb| verbs.contains(&verb);
         let stays_open = has(Verb::Begin) && !has(Verb::Commit);
-        match () {
-            () if self.baton().is_some() || stays_open => ExecutionPath::Session,
-            () if has(Verb::Write) || has(Verb::Define) => ExecutionPath::Writer,
-            () if has(Verb::Other) => ExecutionPath::Session,
-            () => ExecutionPath::Reader,
+        if self.baton().is_some() || stays_open {
+            ExecutionPath::Session
+        } else if has(Verb::Write) || has(Verb::Define) {
+            ExecutionPath::Writer
+        } else if has(Verb::Other) {
+            ExecutionPath::Session
+        } else {
+            ExecutionPath::Reader
         }
     }
 
@@ -111,7 +114,7 @@ impl RequestBody {
 fn verbs(request: &StreamRequest) -> Vec<Verb> {
     match request {
         StreamRequest::Execute(execute) => {
-            Vec::from_iter(execute.stmt.sql.as_deref().map(Verb::of))
+            execute.stmt.sql.iter().map(|sql| Verb::of(sql)).collect()
         }
         StreamRequest::Batch(batch) => verbs_of_batch(&batch.batch),
         StreamRequest::StoreSql(store) => vec![Verb::of(&store.sql)],

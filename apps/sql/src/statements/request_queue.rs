@@ -64,9 +64,9 @@ impl RequestQueue {
     /// Requeues requests at the front.
     pub(super) fn put_back(&self, requests: impl DoubleEndedIterator<Item = QueuedRequest>) {
         let waiting = &mut self.0.lock().waiting;
-        requests
-            .rev()
-            .for_each(|request| waiting.push_front(request));
+        for request in requests.rev() {
+            waiting.push_front(request);
+        }
     }
 
     /// Ends all waiting requests with an error.

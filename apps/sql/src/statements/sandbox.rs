@@ -132,7 +132,7 @@ pub fn reject_double_quoted_strings(connection: &Connection) -> rusqlite::Result
 /// a call through a trigger or a virtual table.
 pub fn is_rejected_call(context: &AuthContext<'_>) -> bool {
     match context.action {
-        AuthAction::Function { function_name } => has(FORBIDDEN_FUNCTIONS, function_name),
+        AuthAction::Function { function_name } => is_listed(FORBIDDEN_FUNCTIONS, function_name),
         _ => false,
     }
 }
@@ -157,7 +157,7 @@ pub fn rejection(context: &AuthContext<'_>) -> Option<String> {
         {
             "PRAGMA data_version".to_owned()
         }
-        AuthAction::CreateVtable { module_name, .. } if !has(MODULES, module_name) => {
+        AuthAction::CreateVtable { module_name, .. } if !is_listed(MODULES, module_name) => {
             format!("the module {module_name}")
         }
         AuthAction::Pragma {
@@ -215,13 +215,13 @@ pub fn check_data_version(statement: &Statement<'_>) -> Result<(), Failure> {
 }
 
 fn is_allowed_pragma(name: &str, value: Option<&str>) -> bool {
-    let reads = value.is_none() && has(PRAGMAS_TO_READ, name);
+    let reads = value.is_none() && is_listed(PRAGMAS_TO_READ, name);
     // Applications often request WAL mode, which is already enabled.
     let is_wal = name.eq_ignore_ascii_case("journal_mode")
         && value.is_some_and(|value| value.eq_ignore_ascii_case("wal"));
-    reads || is_wal || has(PRAGMAS, name)
+    reads || is_wal || is_listed(PRAGMAS, name)
 }
 
-fn has(names: &[&str], name: &str) -> bool {
+fn is_listed(names: &[&str], name: &str) -> bool {
     names.iter().any(|listed| listed.eq_ignore_ascii_case(name))
 }

@@ -43,7 +43,10 @@ fn direct_only_functions_are_denied() {
     let list = "SELECT name, abs(narg) FROM pragma_function_list WHERE flags & ?";
     let mut list = plain.prepare(list).expect("statement should be valid");
     let functions = list.query_map([DIRECT_ONLY], |row| <(String, u8)>::try_from(row));
-    let functions = Vec::from_iter(functions.expect("query should succeed").flatten());
+    let functions: Vec<_> = functions
+        .expect("query should succeed")
+        .map(Result::unwrap)
+        .collect();
     assert!(!functions.is_empty());
     let database = TestDatabase::new();
     for (name, count) in functions {

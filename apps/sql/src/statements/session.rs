@@ -414,7 +414,7 @@ impl Session {
         let Some(change) = self.file.compare(base, pages)? else {
             return Ok(());
         };
-        let receipts = Vec::from_iter(self.origin.receipt(None));
+        let receipts = self.origin.receipt(None).into_iter().collect();
         self.service
             .commit(&self.database, change, self.origin.term, receipts)
     }

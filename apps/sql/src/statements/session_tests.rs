@@ -179,7 +179,7 @@ fn read_waits_for_a_committed_but_unapplied_table() {
         assert!(early.is_err(), "{early:?}");
     });
     assert_eq!(
-        Vec::from_iter(responses.try_iter()),
+        responses.try_iter().collect::<Vec<_>>(),
         [Ok(()), Ok(()), Ok(())]
     );
 }

@@ -28,6 +28,11 @@ impl<'a> Tokens<'a> {
         is_next
     }
 
+    /// Like [`accept`](Self::accept), but returns `None` if the next token is a different one.
+    pub fn require(&mut self, expected: &str) -> Option<()> {
+        self.accept(expected).then_some(())
+    }
+
     /// Consumes an identifier, and returns it without quotes.
     pub fn identifier(&mut self) -> Option<String> {
         let token = self.next()?;

@@ -160,7 +160,8 @@ fn outcome(database: &TestDatabase, request: serde_json::Value) -> String {
     let row = result["response"]["result"]["rows"][0].as_array();
     let values = row.into_iter().flatten().map(|value| &value["value"]);
     let texts = values.chain([&result["error"]["code"]]);
-    Vec::from_iter(texts.filter_map(|text| text.as_str())).join(" ")
+    let texts: Vec<_> = texts.filter_map(|text| text.as_str()).collect();
+    texts.join(" ")
 }
 
 #[test]
@@ -187,8 +188,8 @@ fn arguments_are_bound_as_in_sqld() {
         let named = named.map(|(name, number)| json!({"name": name, "value": value(number)}));
         let statement = json!({
             "sql": format!("SELECT {parameters}"),
-            "args": Vec::from_iter((1..=positional).map(value)),
-            "named_args": Vec::from_iter(named),
+            "args": (1..=positional).map(value).collect::<Vec<_>>(),
+            "named_args": named.collect::<Vec<_>>(),
         });
         let request = json!({"type": "execute", "stmt": statement});
         assert_eq!(outcome(&database, request), expected, "{statement}");

@@ -246,7 +246,7 @@ impl Writer {
         requests: Vec<(QueuedRequest, SharedResponse)>,
         change: fn(&mut QueuedRequest),
     ) {
-        let mut requests = Vec::from_iter(requests.into_iter().map(|(queued, _)| queued));
+        let mut requests: Vec<_> = requests.into_iter().map(|(queued, _)| queued).collect();
         requests.iter_mut().for_each(change);
         self.database.queues.writes.put_back(requests.into_iter());
     }

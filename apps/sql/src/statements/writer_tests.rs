@@ -32,11 +32,10 @@ impl TestDatabase {
                 });
             }
             drop(permit);
-            Vec::from_iter(
-                clients
-                    .into_iter()
-                    .map(|client| client.join().expect("client thread should not panic")),
-            )
+            clients
+                .into_iter()
+                .map(|client| client.join().expect("client thread should not panic"))
+                .collect::<Vec<_>>()
         });
         (results, commits() - before)
     }
@@ -267,7 +266,7 @@ fn no_op_write_sees_the_latest_state() {
 #[tokio::test]
 async fn burst_of_responses_does_not_delay_other_tasks() {
     let queues = Arc::new(ClientQueues::default());
-    let responses = [(); 64].map(|()| {
+    let responses: [_; 64] = std::array::from_fn(|_| {
         let queues = Arc::clone(&queues);
         tokio::spawn(async move { queues.pace_response().await })
     });

@@ -84,8 +84,9 @@ fn cluster_is_restored_to_before_a_mistake() {
 fn export_and_import_restore_one_database() {
     let cluster = Cluster::new(SQL, 1);
     let sql = &cluster.start(&[])[0];
-    let names = ["ada", "bob", "deleted"];
-    names.iter().for_each(|name| create(sql, name));
+    for name in ["ada", "bob", "deleted"] {
+        create(sql, name);
+    }
     let before = cluster.restore_point();
     run(sql, "ada", "DROP TABLE t");
     run(sql, "bob", "INSERT INTO t VALUES ('new')");

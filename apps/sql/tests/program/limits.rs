@@ -25,7 +25,8 @@ fn start(flags: &[&str]) -> Process {
 /// Runs scripts in one stream, and returns the error code of each.
 fn codes(sql: &Process, database: &str, scripts: &[&str]) -> Vec<String> {
     let sequence = |script| json!({ "type": "sequence", "sql": script });
-    let request = json!({ "requests": Vec::from_iter(scripts.iter().map(sequence)) });
+    let requests: Vec<_> = scripts.iter().map(sequence).collect();
+    let request = json!({ "requests": requests });
     let path = format!("POST /dev/{database}/v2/pipeline");
     let (_, body) = sql.request(&path, &request.to_string());
     let response: Value = serde_json::from_str(&body).expect(&body);

@@ -115,12 +115,14 @@ fn restart_leader_under_load() -> Result<(), String> {
     }
     let is_done = &AtomicBool::new(false);
     let counts = thread::scope(|scope| {
-        let clients = Vec::from_iter((0..12).map(|number| {
-            let replica = &followers[number % 2];
-            let request = requests[number % 3];
-            let is_write = usize::from(request.1 == INSERT);
-            scope.spawn(move || is_write * repeat(replica, request, is_done))
-        }));
+        let clients: Vec<_> = (0..12)
+            .map(|number| {
+                let replica = &followers[number % 2];
+                let request = requests[number % 3];
+                let is_write = usize::from(request.1 == INSERT);
+                scope.spawn(move || is_write * repeat(replica, request, is_done))
+            })
+            .collect();
         let operator = scope.spawn(|| {
             eventually(|| {
                 let found = execute(&leader, "execute", "SELECT 'busy' FROM t LIMIT 1 OFFSET 20")?;
@@ -131,7 +133,10 @@ fn restart_leader_under_load() -> Result<(), String> {
         let terminated = operator.join();
         is_done.store(true, Ordering::SeqCst);
         terminated.unwrap();
-        Vec::from_iter(clients.into_iter().map(|client| client.join().ok()))
+        clients
+            .into_iter()
+            .map(|client| client.join().ok())
+            .collect::<Vec<_>>()
     });
     let Some(inserted) = counts.into_iter().sum::<Option<usize>>() else {
         let log = leader.log();

@@ -19,14 +19,17 @@ impl AlterColumn {
     /// not an `ALTER COLUMN`.
     pub fn parse(sql: &str) -> Option<(Self, &str)> {
         let mut tokens = Tokens::of_statement(sql);
-        (tokens.accept("ALTER") && tokens.accept("TABLE")).then_some(())?;
+        tokens.require("ALTER")?;
+        tokens.require("TABLE")?;
         let mut table = tokens.identifier()?;
         if table.eq_ignore_ascii_case("main") && tokens.accept(".") {
             table = tokens.identifier()?;
         }
-        (tokens.accept("ALTER") && tokens.accept("COLUMN")).then_some(())?;
+        tokens.require("ALTER")?;
+        tokens.require("COLUMN")?;
         let column = tokens.identifier()?;
-        let definition = tokens.accept("TO").then(|| tokens.list_item().to_owned())?;
+        tokens.require("TO")?;
+        let definition = tokens.list_item().to_owned();
         let statement = Self {
             table,
             column,

@@ -82,7 +82,7 @@ impl AlterColumn {
                 let before = schema.strip_suffix(tokens.0)?.strip_suffix(old)?;
                 return Some([before, &self.definition, tokens.0].concat());
             }
-            tokens.accept(",").then_some(())?;
+            tokens.require(",")?;
         }
     }
 
