@@ -13,11 +13,11 @@ import libsql
 
 sys.path += ["compat", "sql/compat"]
 from clients import execute
-from three import Three
+from replicas import Cluster
 
 
-def jobs(three):
-    def send(request, port=three.port):
+def jobs(cluster):
+    def send(request, port=cluster.port):
         with socket.create_connection(("127.0.0.1", port)) as client:
             client.sendall(request)
             return client.makefile("rb").readline()
@@ -30,7 +30,7 @@ def jobs(three):
             time.sleep(0.1)
     send(b"delete 1\r\n")
     largest = b"x" * 65_535
-    for request, answer in [
+    for request, expected in [
         (b"put 0 0 60 65535\r\n" + largest + b"\r\n", b"INSERTED 2\r\n"),
         (b"put 0 0 60 65536\r\n" + largest + b"x\r\n", b"JOB_TOO_BIG\r\n"),
         (b"put 0 0 60 1\r\nab\r\n", b"EXPECTED_CRLF\r\n"),
@@ -39,36 +39,36 @@ def jobs(three):
         (b"reserve-with-timeout 4294967296\r\n", b"BAD_FORMAT\r\n"),
         (b"use " + b"x" * 201 + b"\r\n", b"BAD_FORMAT\r\n"),
     ]:
-        assert send(request) == answer, (request[:40], send(request))
+        assert send(request) == expected, (request[:40], send(request))
 
     # Neither a blocking request nor `quit` delays the response to the previous request.
     assert send(b"list-tube-used\r\nquit\r\n") == b"USING default\r\n"
     assert send(b"watch nothing\r\nignore default\r\nreserve\r\n") == b"WATCHING 2\r\n"
     # A truncated request creates no job.
-    with socket.create_connection(("127.0.0.1", three.port)) as client:
+    with socket.create_connection(("127.0.0.1", cluster.port)) as client:
         client.sendall(b"put 0 0 60 100\r\nhalf")
     # A client disconnects while it holds a job. A client of another replica then reserves the job.
-    with socket.create_connection(("127.0.0.1", three.port)) as client:
+    with socket.create_connection(("127.0.0.1", cluster.port)) as client:
         client.sendall(b"reserve\r\n")
         assert client.makefile("rb").readline() == b"RESERVED 2 65535\r\n"
-    assert send(b"reserve-with-timeout 10\r\n", three.port + 1) == b"RESERVED 2 65535\r\n"
+    assert send(b"reserve-with-timeout 10\r\n", cluster.port + 1) == b"RESERVED 2 65535\r\n"
     # The job stays reserved until the disconnect is committed.
-    while send(b"delete 2\r\n", three.port + 2) == b"NOT_FOUND\r\n":
+    while send(b"delete 2\r\n", cluster.port + 2) == b"NOT_FOUND\r\n":
         time.sleep(0.1)
     assert send(b"peek-ready\r\n") == b"NOT_FOUND\r\n"
     print("jobs: all invalid requests were rejected")
 
 
-def logs(three):
-    url = f"http://127.0.0.1:{three.port}"
+def logs(cluster):
+    url = f"http://127.0.0.1:{cluster.port}"
     now = time.time_ns()
 
     def push(body, content_type="application/json"):
         body = body if isinstance(body, bytes) else json.dumps(body).encode()
         request = urllib.request.Request(f"{url}/loki/api/v1/push", body, {"Content-Type": content_type})
         try:
-            with urllib.request.urlopen(request, timeout=40) as answer:
-                return answer.status, ""
+            with urllib.request.urlopen(request, timeout=40) as response:
+                return response.status, ""
         except urllib.error.HTTPError as error:
             return error.code, error.read().decode()
 
@@ -92,29 +92,29 @@ def logs(three):
         (b"{", 400, "EOF"),
         (line(app, now), 204, ""),
     ]:
-        answer = push(body)
-        assert answer[0] == code and reason in answer[1], (str(body)[:80], answer)
+        response = push(body)
+        assert response[0] == code and reason in response[1], (str(body)[:80], response)
     assert push(b"garbage", "application/x-protobuf")[0] == 400
-    with urllib.request.urlopen(f"{url}/loki/api/v1/index/stats") as answer:
-        assert json.load(answer)["entries"] == 1
+    with urllib.request.urlopen(f"{url}/loki/api/v1/index/stats") as response:
+        assert json.load(response)["entries"] == 1
     print("logs: all invalid requests were rejected")
 
 
-def sql(three):
-    url = f"http://127.0.0.1:{three.port + 1}"
+def sql(cluster):
+    url = f"http://127.0.0.1:{cluster.port + 1}"
 
     def run(*statements):
         """Returns the code of the first error."""
         requests = [{"type": "execute", "stmt": {"sql": statement}} for statement in statements]
-        answer = post(json.dumps({"requests": requests}).encode())
-        errors = [result["error"]["code"] for result in answer["results"] if result["type"] == "error"]
+        response = post(json.dumps({"requests": requests}).encode())
+        errors = [result["error"]["code"] for result in response["results"] if result["type"] == "error"]
         return errors[0] if errors else None
 
     def post(body):
         request = urllib.request.Request(f"{url}/v2/pipeline", body, {"Content-Type": "application/json"})
         try:
-            with urllib.request.urlopen(request, timeout=60) as answer:
-                return json.load(answer)
+            with urllib.request.urlopen(request, timeout=60) as response:
+                return json.load(response)
         except urllib.error.HTTPError as error:
             return json.load(error)
 
@@ -145,8 +145,8 @@ def sql(three):
         ([f"{endless} SELECT i, hex(zeroblob(1000)) FROM n"], "RESPONSE_TOO_LARGE"),
         ([f"{endless} SELECT count(*) FROM n"], "SQLITE_INTERRUPT"),
     ]:
-        answer = run(*statements)
-        assert answer == code, (statements, answer)
+        response = run(*statements)
+        assert response == code, (statements, response)
 
     # A client stops sending requests in the middle of a transaction. The next writer must not wait
     # much longer than the idle timeout, which is five seconds.
@@ -155,11 +155,11 @@ def sql(three):
     started_at = time.time()
     execute(url, "UPDATE t SET b = 'still one'")
     assert time.time() - started_at < 8
-    for port in three.ports():
+    for port in cluster.ports():
         assert execute(f"http://127.0.0.1:{port}", "SELECT a, b FROM t") == [(1, "still one")]
     print("sql: all invalid requests were rejected")
 
 
 for app, test, port in [("jobs", jobs, 11490), ("logs", logs, 11500), ("sql", sql, 11510)]:
-    with Three(app, port) as three:
-        test(three)
+    with Cluster(app, port) as cluster:
+        test(cluster)

@@ -24,7 +24,7 @@ import urllib.parse
 import urllib.request
 
 import greenstalk
-from three import PROFILE
+from replicas import PROFILE
 
 sys.path.append(str(pathlib.Path(__file__).parents[2] / "apps/system"))
 from network import Network
@@ -35,7 +35,7 @@ FAULTS = ["killed", "paused", "partitioned", "shut down"]
 CLIENTS = 64
 PAUSE_SECONDS = 0.02
 # Longer than the apps' proposal timeout.
-BOUND_SECONDS = 60
+TIMEOUT_SECONDS = 60
 
 
 def address(host):
@@ -81,14 +81,14 @@ class Logs:
         self.replica, self.name = replica, name
         self.numbers = itertools.count(1)
         self.socket = socket.create_connection((address(replica), PORT))
-        self.answers = self.socket.makefile("rb")
+        self.responses = self.socket.makefile("rb")
         self.call("open", "relp_version=0")
 
     @staticmethod
     def get(replica, path, **parameters):
         url = f"http://{address(replica)}:{PORT}/{path}?{urllib.parse.urlencode(parameters)}"
-        with urllib.request.urlopen(url) as answer:
-            return answer.read().decode()
+        with urllib.request.urlopen(url) as response:
+            return response.read().decode()
 
     @staticmethod
     def leader(replica):
@@ -96,25 +96,25 @@ class Logs:
 
     def call(self, command, data):
         self.socket.sendall(f"{next(self.numbers)} {command} {len(data)} {data}\n".encode())
-        answer = self.answers.readline()
-        assert b" 200 OK" in answer, f"{self.name}: unexpected response to {data!r}: {answer!r}"
-        _, _, length, text = answer.split(b" ", 3)
-        self.answers.read(int(length) + 1 - len(text))
+        response = self.responses.readline()
+        assert b" 200 OK" in response, f"{self.name}: unexpected response to {data!r}: {response!r}"
+        _, _, length, text = response.split(b" ", 3)
+        self.responses.read(int(length) + 1 - len(text))
 
     def send(self, text):
         self.call("syslog", f"<13>1 - host {self.name} - - - {text}")
 
     def stored(self):
         query = f'{{app="{self.name}"}}'
-        answer = self.get(self.replica, "loki/api/v1/query_range", query=query, limit=100_000, direction="forward")
-        return [text for stream in json.loads(answer)["data"]["result"] for _, text in stream["values"]]
+        response = self.get(self.replica, "loki/api/v1/query_range", query=query, limit=100_000, direction="forward")
+        return [text for stream in json.loads(response)["data"]["result"] for _, text in stream["values"]]
 
     def close(self):
-        self.answers.close()
+        self.responses.close()
         self.socket.close()
 
 
-class Group:
+class Cluster:
     def __init__(self, app, directory, hosts):
         self.app, self.directory, self.hosts = app, directory, dict(zip(MEMBERS, hosts))
         self.client = {"jobs": Jobs, "logs": Logs}[app]
@@ -127,7 +127,7 @@ class Group:
 
     def leader(self, replicas):
         """Waits until these replicas agree that one of them is the leader."""
-        end = time.monotonic() + BOUND_SECONDS
+        end = time.monotonic() + TIMEOUT_SECONDS
         while True:
             try:
                 named = [self.client.leader(replica) for replica in replicas]
@@ -151,7 +151,7 @@ class Group:
         elif fault == "paused":
             self.processes[replica].send_signal(signal.SIGCONT)
         else:
-            code = self.processes[replica].wait(BOUND_SECONDS)
+            code = self.processes[replica].wait(TIMEOUT_SECONDS)
             assert fault == "killed" or code == 0, f"replica {replica} did not shut down cleanly: exit code {code}"
             self.processes[replica] = self.start(replica)
 
@@ -171,11 +171,11 @@ def write(client, started, elected):
         time.sleep(PAUSE_SECONDS)
 
 
-def run_round(group, fault, name):
+def run_round(cluster, fault, name):
     """Returns the latency of each request in seconds."""
-    leader = group.leader(MEMBERS)
+    leader = cluster.leader(MEMBERS)
     remaining = [replica for replica in MEMBERS if replica != leader]
-    clients = [group.client(remaining[number % 2], f"{name}-{number}") for number in range(CLIENTS)]
+    clients = [cluster.client(remaining[number % 2], f"{name}-{number}") for number in range(CLIENTS)]
     started, elected = threading.Barrier(CLIENTS + 1), threading.Event()
     with concurrent.futures.ThreadPoolExecutor(CLIENTS) as threads:
         writing = [threads.submit(write, client, started, elected) for client in clients]
@@ -184,14 +184,14 @@ def run_round(group, fault, name):
             # Let the clients run for a while, so that their requests are at different stages when
             # the fault is injected.
             time.sleep(0.2)
-            group.begin_fault(fault, leader)
-            group.leader(remaining)
+            cluster.begin_fault(fault, leader)
+            cluster.leader(remaining)
         finally:
             elected.set()
         calls = [writer.result() for writer in writing]
-        group.end_fault(fault, leader)
-        group.leader(MEMBERS)
-        for sent, stored in zip(calls, threads.map(group.client.stored, clients)):
+        cluster.end_fault(fault, leader)
+        cluster.leader(MEMBERS)
+        for sent, stored in zip(calls, threads.map(cluster.client.stored, clients)):
             assert stored == list(sent), f"{name}: sent {list(sent)}, stored {stored}"
     for client in clients:
         client.close()
@@ -213,12 +213,12 @@ def on(host):
 
 
 def main(app, rounds="2"):
-    socket.setdefaulttimeout(BOUND_SECONDS)
+    socket.setdefaulttimeout(TIMEOUT_SECONDS)
     addresses = {f"{app}{host}": address(host) for host in [*MEMBERS, 9]}
     with tempfile.TemporaryDirectory(prefix=f"{app}-") as directory, Network(addresses) as hosts, on(hosts[-1]):
-        group = Group(app, directory, hosts)
+        cluster = Cluster(app, directory, hosts)
         for fault in FAULTS:
-            each = [run_round(group, fault, f"{fault.split()[0]}-{number}") for number in range(int(rounds))]
+            each = [run_round(cluster, fault, f"{fault.split()[0]}-{number}") for number in range(int(rounds))]
             longest = [1000 * max(seconds) for seconds in each]
             print(
                 f"{app}, leader {fault} {rounds} times: {sum(map(len, each))} requests, none failed, each stored once; "

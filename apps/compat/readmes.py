@@ -8,7 +8,7 @@ import sys
 
 import greenstalk
 
-from three import Three
+from replicas import Cluster
 
 sys.path.append("sql/compat")
 from clients import Connection, until
@@ -36,7 +36,7 @@ def jobs_is_ready():
 
 def check_jobs():
     quick_start, _collect = samples("jobs", "python")
-    with Three("jobs", JOBS_PORT):
+    with Cluster("jobs", JOBS_PORT):
         until(jobs_is_ready)
         output = run(sys.executable, "-c", quick_start.replace("11300", str(JOBS_PORT)))
         assert output == "write the report\n", output
@@ -46,7 +46,7 @@ def check_sql():
     script = "".join(samples("sql", "js")).replace(":8080", f":{SQL_PORT}")
     # The README leaves the client of the tenant unused.
     script += 'await ada.execute("CREATE TABLE tenant (id)");'
-    with Three("sql", SQL_PORT):
+    with Cluster("sql", SQL_PORT):
         until(lambda: Connection(SQL_PORT).execute("default", "SELECT 1"))
         connection = Connection(SQL_PORT)
         connection.manage("ada/create")

@@ -7,7 +7,7 @@ import tempfile
 import time
 
 import greenstalk
-from three import replace, serve
+from replicas import replace, serve
 
 PORT = 11600
 

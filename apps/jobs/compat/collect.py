@@ -16,7 +16,7 @@ import time
 import greenstalk
 
 sys.path.append("compat")
-from three import Three
+from replicas import Cluster
 
 PORT = 11470
 PROXY = ("127.0.0.1", PORT + 3)
@@ -28,7 +28,7 @@ recipe = {}
 exec(next(block for block in readme.split("```") if "def collect" in block).removeprefix("python"), recipe)  # noqa: S102 (our own README)
 
 
-class Mortal:
+class CrashingClient:
     """A client that kills its process after a number of requests."""
 
     def __init__(self, requests):
@@ -82,7 +82,7 @@ def kill_collector(requests):
     for numbers in [NUMBERS[:1], NUMBERS, NUMBERS[:1]]:
         retry(recipe["submit"], numbers)
     await_results(len(NUMBERS) + 2)
-    collector = start(lambda: recipe["collect"](Mortal(requests), len(NUMBERS)))
+    collector = start(lambda: recipe["collect"](CrashingClient(requests), len(NUMBERS)))
     collector.join()
     assert collector.exitcode in (0, -signal.SIGKILL)
     await_stats(reserved=0)
@@ -92,7 +92,7 @@ def kill_collector(requests):
     return collector.exitcode != 0
 
 
-def kill_replica(three):
+def kill_replica(cluster):
     """Kills the collector's replica while the collector waits for the last result."""
 
     def collect():
@@ -106,8 +106,8 @@ def kill_replica(three):
     await_results(len(NUMBERS) - 1)
     collector = start(collect)
     await_stats(ready=0, reserved=len(NUMBERS) - 1)
-    replicas = itertools.cycle(enumerate(three.ports(), 1))
-    three.kill(next(replica for replica, port in replicas if has_collector(port)))
+    replicas = itertools.cycle(enumerate(cluster.ports(), 1))
+    cluster.kill(next(replica for replica, port in replicas if has_collector(port)))
     retry(recipe["submit"], NUMBERS)
     collector.join()
     assert collector.exitcode == 0
@@ -118,12 +118,12 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     ports = {"ONE": PORT, "TWO": PORT + 1, "THREE": PORT + 2, "LISTEN": PROXY[1]}
     environment = os.environ | {name: f"127.0.0.1:{port}" for name, port in ports.items()}
-    with Three("jobs", PORT) as three, contextlib.ExitStack() as cleanup:
+    with Cluster("jobs", PORT) as cluster, contextlib.ExitStack() as cleanup:
         proxy = subprocess.Popen(["haproxy", "-q", "-f", "jobs/compat/haproxy.cfg"], env=environment)
         cleanup.callback(proxy.kill)
         cleanup.callback(start(lambda: retry(recipe["work"])).kill)
         kills = next(requests for requests in itertools.count(1) if not kill_collector(requests)) - 1
-        kill_replica(three)
+        kill_replica(cluster)
         print(f"killed {kills} collectors and one replica; all totals are correct")
 
 

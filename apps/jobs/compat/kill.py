@@ -13,7 +13,7 @@ import greenstalk
 import pystalk
 
 sys.path.append("compat")
-from three import Three
+from replicas import Cluster
 
 JOBS = 5000
 PRODUCERS = 4
@@ -21,15 +21,15 @@ HERE = pathlib.Path(__file__).parent
 
 
 class Test:
-    def __init__(self, three):
-        self.three = three
+    def __init__(self, cluster):
+        self.cluster = cluster
         self.accepted = []
         self.runs = collections.Counter()
-        self.is_over = False
+        self.should_stop = False
 
     def clients(self, first):
         """Yields connections to the replicas in round-robin order."""
-        for port in itertools.cycle(self.three.ports()[first:] + self.three.ports()[:first]):
+        for port in itertools.cycle(self.cluster.ports()[first:] + self.cluster.ports()[:first]):
             try:
                 yield greenstalk.Client(("127.0.0.1", port))
             except OSError:
@@ -51,7 +51,7 @@ class Test:
     def work_with_greenstalk(self, first):
         clients = self.clients(first)
         client = next(clients)
-        while not self.is_over:
+        while not self.should_stop:
             try:
                 job = client.reserve(timeout=1)
                 self.runs[job.body] += 1
@@ -62,8 +62,8 @@ class Test:
                 client = next(clients)
 
     def work_with_pystalk(self, first):
-        client = pystalk.BeanstalkClient("127.0.0.1", self.three.ports()[first])
-        while not self.is_over:
+        client = pystalk.BeanstalkClient("127.0.0.1", self.cluster.ports()[first])
+        while not self.should_stop:
             try:
                 job = client.reserve_job(timeout=1)
                 self.runs[job.job_data.decode()] += 1
@@ -73,11 +73,11 @@ class Test:
                 time.sleep(0.01)
 
     def work_with_jackd(self, first):
-        for port in itertools.cycle(self.three.ports()[first:]):
-            if self.is_over:
+        for port in itertools.cycle(self.cluster.ports()[first:]):
+            if self.should_stop:
                 return
             self.node = subprocess.Popen(["node", HERE / "worker.js", str(port)], stdout=subprocess.PIPE, text=True)
-            if self.is_over:
+            if self.should_stop:
                 self.node.kill()
             for line in self.node.stdout:
                 self.runs[line.strip()] += 1
@@ -96,8 +96,8 @@ class Test:
 
 def main():
     socket.setdefaulttimeout(40)
-    with Three("jobs", 11420) as three:
-        test = Test(three)
+    with Cluster("jobs", 11420) as cluster:
+        test = Test(cluster)
         test.stats()
         producers = [threading.Thread(target=test.put, args=[number]) for number in range(PRODUCERS)]
         works = [test.work_with_greenstalk, test.work_with_greenstalk, test.work_with_pystalk, test.work_with_jackd]
@@ -106,19 +106,19 @@ def main():
             thread.start()
         for _ in range(5):
             time.sleep(1)
-            three.kill(int(test.stats()["leader"]))
-        three.kill_all()
+            cluster.kill(int(test.stats()["leader"]))
+        cluster.kill_all()
         for thread in producers:
             thread.join()
         while any(test.stats()[f"current-jobs-{state}"] for state in ["ready", "reserved", "delayed"]):
             time.sleep(0.2)
-        test.is_over = True
+        test.should_stop = True
         test.node.kill()
         for thread in workers:
             thread.join()
         lost = set(test.accepted) - set(test.runs)
         more = sum(runs > 1 for runs in test.runs.values())
-        print(f"{len(test.accepted)} jobs, {three.kills} kills, lost: {len(lost)}, ran more than once: {more}")
+        print(f"{len(test.accepted)} jobs, {cluster.kills} kills, lost: {len(lost)}, ran more than once: {more}")
         assert len(test.accepted) == JOBS and not lost, lost
 
 

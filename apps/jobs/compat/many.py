@@ -22,4 +22,4 @@ def send_all(clients, requests):
         requests = [requests] * len(clients)
     for (client, _), request in zip(clients, requests):
         client.sendall(request)
-    return [answers.readline().split() for _, answers in clients]
+    return [responses.readline().split() for _, responses in clients]

@@ -12,7 +12,7 @@ import time
 
 sys.path.append("compat")
 from figures import show
-from three import Three
+from replicas import Cluster
 
 ROUNDS = 5
 SECONDS = 3
@@ -24,16 +24,16 @@ def cycle(port, end, counts):
     """Puts, reserves and deletes jobs until `end`."""
     client = socket.create_connection(("127.0.0.1", port))
     client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    answers, count = client.makefile("rb"), 0
+    responses, count = client.makefile("rb"), 0
     while time.time() < end:
         client.sendall(JOB)
-        assert answers.readline().startswith(b"INSERTED")
+        assert responses.readline().startswith(b"INSERTED")
         client.sendall(b"reserve\r\n")
-        word, job, length = answers.readline().split()
+        word, job, length = responses.readline().split()
         assert word == b"RESERVED"
-        answers.read(int(length) + 2)
+        responses.read(int(length) + 2)
         client.sendall(b"delete " + job + b"\r\n")
-        assert answers.readline() == b"DELETED\r\n"
+        assert responses.readline() == b"DELETED\r\n"
         count += 1
     counts.append(count)
 
@@ -56,12 +56,12 @@ def measure(pool, port, clients):
 
 
 def main():
-    with tempfile.TemporaryDirectory() as directory, Three("jobs", 11450) as three, multiprocessing.Pool(PROCESSES) as pool:
+    with tempfile.TemporaryDirectory() as directory, Cluster("jobs", 11450) as cluster, multiprocessing.Pool(PROCESSES) as pool:
         command = ["beanstalkd", "-l", "127.0.0.1", "-p", "11460", "-b", directory, "-f0"]
         beanstalkd = subprocess.Popen(command)
         time.sleep(2)
         for clients in [1, 64]:
-            rounds = [(measure(pool, three.port, clients), measure(pool, 11460, clients)) for _ in range(ROUNDS)]
+            rounds = [(measure(pool, cluster.port, clients), measure(pool, 11460, clients)) for _ in range(ROUNDS)]
             show(f"{clients} clients", "jobs", "beanstalkd -f0", rounds)
         beanstalkd.kill()
         beanstalkd.wait()

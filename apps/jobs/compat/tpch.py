@@ -18,7 +18,7 @@ import duckdb
 import greenstalk
 
 sys.path.append("compat")
-from three import Three
+from replicas import Cluster
 
 PARTS = 32
 WORKERS = 4
@@ -87,11 +87,11 @@ class Worker:
         self.process.send_signal(signal)
 
 
-class Show:
+class Progress:
     """The progress display."""
 
-    def __init__(self, three, workers):
-        self.three, self.workers = three, workers
+    def __init__(self, cluster, workers):
+        self.cluster, self.workers = cluster, workers
         self.results = {}
         self.killed = 0
         self.repeated = 0
@@ -104,7 +104,7 @@ class Show:
         total = PARTS * len(QUERIES)
         lines = [f"tasks    {'█' * done}{'░' * (total - done)} {done} of {total}"]
         lines += [f"worker {number + 1} {worker.state}" for number, worker in enumerate(self.workers)]
-        lines += [f"killed   {self.killed} workers, {self.three.kills} leaders"]
+        lines += [f"killed   {self.killed} workers, {self.cluster.kills} leaders"]
         print("\n".join(f"\033[K{line}" for line in lines), flush=True)
         return len(lines)
 
@@ -118,44 +118,44 @@ class Show:
         self.draw()
 
 
-def kill_workers(show, ports):
+def kill_workers(progress, ports):
     """Pauses the first worker beyond its time to run, and kills the others in turn."""
     time.sleep(2)
-    paused = show.workers[0]
+    paused = progress.workers[0]
     paused.send(signal.SIGSTOP)
     paused.state = "paused"
     for turn in itertools.count(1):
         time.sleep(2)
-        if show.is_complete():
+        if progress.is_complete():
             return
         if turn == 4:
             paused.send(signal.SIGCONT)
         number = 1 + turn % (WORKERS - 1)
-        show.workers[number].send(signal.SIGKILL)
-        show.killed += 1
-        show.workers[number] = Worker(ports, number)
+        progress.workers[number].send(signal.SIGKILL)
+        progress.killed += 1
+        progress.workers[number] = Worker(ports, number)
 
 
-def kill_leaders(show, clients):
+def kill_leaders(progress, clients):
     client = next(clients)
-    while show.three.kills < 5:
+    while progress.cluster.kills < 5:
         time.sleep(1)
         try:
-            show.three.kill(int(client.stats()["leader"]))
+            progress.cluster.kill(int(client.stats()["leader"]))
         except (OSError, greenstalk.Error, ValueError):
             client = next(clients)
 
 
-def collect(show, clients):
+def collect(progress, clients):
     client = next(clients)
     client.watch("results")
     client.ignore("chunks")
-    while not show.is_complete():
+    while not progress.is_complete():
         try:
             job = client.reserve()
             chunk, rows = json.loads(job.body)
-            show.repeated += chunk in show.results
-            show.results[chunk] = rows
+            progress.repeated += chunk in progress.results
+            progress.results[chunk] = rows
             client.delete(job)
         except (OSError, greenstalk.Error):
             client = next(clients)
@@ -176,35 +176,35 @@ def add_up(results):
 
 
 def main():
-    with tempfile.TemporaryDirectory() as directory, Three("jobs", 11430) as three:
+    with tempfile.TemporaryDirectory() as directory, Cluster("jobs", 11430) as cluster:
         tpchgen = pathlib.Path(sys.executable).parent / "tpchgen-cli"
         options = ["--scale-factor=1", "--tables=lineitem", f"--parts={PARTS}", f"--output-dir={directory}"]
         subprocess.run([tpchgen, "parquet", *options], check=True)
-        clients = connections(three.ports())
+        clients = connections(cluster.ports())
         client = next(clients)
         client.use("chunks")
         chunks = [(query, str(file)) for query in QUERIES for file in sorted(pathlib.Path(directory).rglob("*.parquet"))]
         for chunk in chunks:
             client.put(json.dumps(chunk), ttr=TIME_TO_RUN)
 
-        workers = [Worker(three.ports(), number) for number in range(WORKERS)]
-        show = Show(three, workers)
+        workers = [Worker(cluster.ports(), number) for number in range(WORKERS)]
+        progress = Progress(cluster, workers)
         tasks = [
-            threading.Thread(target=kill_workers, args=[show, three.ports()]),
-            threading.Thread(target=kill_leaders, args=[show, clients]),
-            threading.Thread(target=collect, args=[show, connections(three.ports())]),
+            threading.Thread(target=kill_workers, args=[progress, cluster.ports()]),
+            threading.Thread(target=kill_leaders, args=[progress, clients]),
+            threading.Thread(target=collect, args=[progress, connections(cluster.ports())]),
         ]
         for task in tasks:
             task.start()
-        show.keep_drawing()
+        progress.keep_drawing()
         for task in tasks:
             task.join()
-        for worker in show.workers:
+        for worker in progress.workers:
             worker.send(signal.SIGKILL)
 
         alone = {json.dumps([query, "all"]): run(query, f"{directory}/**/*.parquet") for query in QUERIES}
-        assert add_up(show.results) == add_up(alone), "the sums differ"
-        print(f"the sums match a single-process run; {show.repeated} duplicate results were ignored")
+        assert add_up(progress.results) == add_up(alone), "the sums differ"
+        print(f"the sums match a single-process run; {progress.repeated} duplicate results were ignored")
 
 
 if sys.argv[1:2] == ["work"]:

@@ -12,7 +12,7 @@ import greenstalk
 
 sys.path += ["compat", "jobs/compat"]
 from many import send_all, connect
-from three import Three
+from replicas import Cluster
 
 WORKERS = 10_000
 PRODUCERS = 100
@@ -22,7 +22,7 @@ FILES = 1_000
 WARNING = "delaying new connections"
 
 
-def send_workers(ports):
+def connect_workers(ports):
     """Connects the workers, each of which waits for one job."""
     workers = selectors.DefaultSelector()
     for number in range(WORKERS):
@@ -32,7 +32,7 @@ def send_workers(ports):
     return workers
 
 
-def work_off(workers):
+def drain_workers(workers):
     """Lets each worker delete its job and disconnect."""
     end = time.time() + 120
     while workers.get_map():
@@ -50,14 +50,14 @@ def work_off(workers):
 def main():
     _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
-    with Three("jobs", 11530) as three:
-        producers = [connect(three.port + number % 3) for number in range(PRODUCERS)]
-        clients = [greenstalk.Client(("127.0.0.1", port)) for port in three.ports()]
-        resource.prlimit(three.processes[3], resource.RLIMIT_NOFILE, (FILES, files))
+    with Cluster("jobs", 11530) as cluster:
+        producers = [connect(cluster.port + number % 3) for number in range(PRODUCERS)]
+        clients = [greenstalk.Client(("127.0.0.1", port)) for port in cluster.ports()]
+        resource.prlimit(cluster.processes[3], resource.RLIMIT_NOFILE, (FILES, files))
 
-        workers = send_workers(three.ports())
+        workers = connect_workers(cluster.ports())
         waiting = [0]
-        while sum(waiting) < WORKERS * 2 // 3 + FILES // 2 or WARNING not in three.output():
+        while sum(waiting) < WORKERS * 2 // 3 + FILES // 2 or WARNING not in cluster.output():
             time.sleep(0.1)
             waiting = [client.stats()["current-waiting"] for client in clients]
         print(f"{sum(waiting):,} of {WORKERS:,} workers are waiting for a job, the rest are in the listen backlog", flush=True)
@@ -65,11 +65,11 @@ def main():
 
         started_at = time.time()
         for _ in range(WORKERS // PRODUCERS):
-            answers = send_all(producers, b"put 0 0 60 4\r\nwork\r\n")
-            assert all(word == b"INSERTED" for word, _ in answers)
-        work_off(workers)
+            responses = send_all(producers, b"put 0 0 60 4\r\nwork\r\n")
+            assert all(word == b"INSERTED" for word, _ in responses)
+        drain_workers(workers)
         print(f"all workers received a job within {time.time() - started_at:.1f} s of the first put")
-        assert three.output().count(WARNING) == 1, three.output()
+        assert cluster.output().count(WARNING) == 1, cluster.output()
 
 
 main()

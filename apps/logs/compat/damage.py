@@ -8,7 +8,7 @@ import time
 import urllib.request
 
 sys.path.append("compat")
-from three import Three
+from replicas import Cluster
 
 LINES = 2_000
 
@@ -43,27 +43,27 @@ def flip_bit(directory, text):
 
 
 def main():
-    with Three("logs", 11510) as three:
-        leader = int(send(three.port, "ready").split()[2])
+    with Cluster("logs", 11510) as cluster:
+        leader = int(send(cluster.port, "ready").split()[2])
         expected = [f"line {number}" for number in range(LINES)]
         for text in expected:
             values = [[str(time.time_ns()), text]]
             body = {"streams": [{"stream": {"app": "test"}, "values": values}]}
-            send(three.port, "loki/api/v1/push", json.dumps(body).encode())
+            send(cluster.port, "loki/api/v1/push", json.dumps(body).encode())
 
         damaged = leader % 3 + 1
-        subprocess.run(["kill", "-9", str(three.processes[damaged])], check=True)
+        subprocess.run(["kill", "-9", str(cluster.processes[damaged])], check=True)
         # The demo restarts the replica after three seconds.
         time.sleep(0.5)
-        flip_bit(f"{three.dir.name}/{damaged}", b"line 1000")
-        assert all(lines(port) == expected for port in three.ports())
-        log = pathlib.Path(three.dir.name, str(damaged))
+        flip_bit(f"{cluster.dir.name}/{damaged}", b"line 1000")
+        assert all(lines(port) == expected for port in cluster.ports())
+        log = pathlib.Path(cluster.dir.name, str(damaged))
         assert b"is corrupt at byte" in (log / "members").read_bytes(), "the repair was not recorded"
 
-        subprocess.run(["kill", "-9", str(three.processes[damaged])], check=True)
+        subprocess.run(["kill", "-9", str(cluster.processes[damaged])], check=True)
         time.sleep(0.5)
         (log / "state/state").write_text("not what was written")
-        assert all(lines(port) == expected for port in three.ports())
+        assert all(lines(port) == expected for port in cluster.ports())
         assert b"state is corrupt" in (log / "members").read_bytes(), "the second repair was not recorded"
 
         print(f"{LINES} lines, lost: 0")

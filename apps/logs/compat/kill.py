@@ -20,7 +20,7 @@ from requests.adapters import HTTPAdapter
 from urllib3.util import Retry
 
 sys.path.append("compat")
-from three import Three
+from replicas import Cluster
 
 HERE = pathlib.Path(__file__).parent
 LINES = {"rsyslog": 50_000, "pino": 45_000, "python": 5_000}
@@ -37,8 +37,8 @@ def get(port, path, **parameters):
             time.sleep(0.1)
 
 
-def leader(three):
-    return int(get(three.port, "ready").split()[2])
+def leader(cluster):
+    return int(get(cluster.port, "ready").split()[2])
 
 
 class Rsyslog:
@@ -110,23 +110,23 @@ def read(port, query):
 
 def main():
     logging.getLogger("urllib3").setLevel(logging.ERROR)
-    with tempfile.TemporaryDirectory() as directory, Three("logs", 11440) as three:
-        leader(three)
-        rsyslog, undisturbed = Rsyslog(directory, three.port), threading.Lock()
-        node = ["node", HERE / "pino.js", str(three.ports()[1]), str(LINES["pino"])]
+    with tempfile.TemporaryDirectory() as directory, Cluster("logs", 11440) as cluster:
+        leader(cluster)
+        rsyslog, undisturbed = Rsyslog(directory, cluster.port), threading.Lock()
+        node = ["node", HERE / "pino.js", str(cluster.ports()[1]), str(LINES["pino"])]
         sources = [
-            threading.Thread(target=log_with_logger, args=[rsyslog, three.port, undisturbed, LINES["rsyslog"]]),
+            threading.Thread(target=log_with_logger, args=[rsyslog, cluster.port, undisturbed, LINES["rsyslog"]]),
             threading.Thread(target=subprocess.run, args=[node], kwargs={"check": True}),
-            threading.Thread(target=log_with_python, args=[three.ports()[2], LINES["python"]]),
+            threading.Thread(target=log_with_python, args=[cluster.ports()[2], LINES["python"]]),
         ]
         for source in sources:
             source.start()
         for _ in range(5):
             time.sleep(1)
             with undisturbed:
-                three.kill(leader(three))
+                cluster.kill(leader(cluster))
         with undisturbed:
-            three.kill_all()
+            cluster.kill_all()
         for source in sources:
             source.join()
 
@@ -135,7 +135,7 @@ def main():
         for source, query in queries.items():
             expected = [f"line {number}" for number in range(LINES[source])]
             end = time.monotonic() + 60
-            while len(lines := read(three.port, query)) < len(expected) and time.monotonic() < end:
+            while len(lines := read(cluster.port, query)) < len(expected) and time.monotonic() < end:
                 time.sleep(0.5)
             lost += len(set(expected) - set(lines))
             repeated += len(lines) - len(set(lines))
@@ -143,12 +143,12 @@ def main():
                 different += 1
                 at = next((at for at, pair in enumerate(zip(lines, expected)) if pair[0] != pair[1]), len(lines))
                 print(f"{source}: {len(lines)} lines, first difference at index {at}: {lines[at : at + 5]}")
-            for port in three.ports()[1:]:
+            for port in cluster.ports()[1:]:
                 assert read(port, query) == lines, f"port {port} returns a different order"
         rsyslog.process.terminate()
         rsyslog.process.wait()
         total = sum(LINES.values())
-        print(f"{total} lines, {three.kills} kills and a restart of rsyslog, lost: {lost}, duplicated: {repeated}")
+        print(f"{total} lines, {cluster.kills} kills and a restart of rsyslog, lost: {lost}, duplicated: {repeated}")
         assert lost == repeated == different == 0
 
 

@@ -12,7 +12,7 @@ import time
 
 sys.path.append("compat")
 from figures import show
-from three import Three
+from replicas import Cluster
 
 ROUNDS = 5
 SECONDS = 3
@@ -61,13 +61,13 @@ def measure(port, connections):
 
 
 def main():
-    with tempfile.TemporaryDirectory() as directory, Three("logs", 11470) as three:
+    with tempfile.TemporaryDirectory() as directory, Cluster("logs", 11470) as cluster:
         config = pathlib.Path(directory, "rsyslog.conf")
         config.write_text(CONFIG.replace("DIRECTORY", directory))
         rsyslog = subprocess.Popen(["rsyslogd", "-n", "-f", config, "-i", f"{directory}/pid"])
         time.sleep(2)
         for connections in [1, 4]:
-            rounds = [(measure(three.port, connections), measure(11480, connections)) for _ in range(ROUNDS)]
+            rounds = [(measure(cluster.port, connections), measure(11480, connections)) for _ in range(ROUNDS)]
             show(f"{connections} connections", "logs", "rsyslog", rounds)
         rsyslog.terminate()
         rsyslog.wait()

@@ -55,8 +55,8 @@ def first_steps(engine):
 
 
 def main():
-    is_over = threading.Event()
-    threading.Thread(target=lambda: (sys.stdin.read(), is_over.set()), daemon=True).start()
+    should_stop = threading.Event()
+    threading.Thread(target=lambda: (sys.stdin.read(), should_stop.set()), daemon=True).start()
     engine = create_engine(f"sqlite+libsql://{sys.argv[1].removeprefix('http://')}/?secure=false")
     rounds = 0
     while True:
@@ -70,7 +70,7 @@ def main():
                 raise
             engine.dispose()
             time.sleep(0.02)
-        if is_over.is_set():
+        if should_stop.is_set():
             print(json.dumps({"rounds": rounds}))
             return
 

@@ -2,15 +2,15 @@
 // checks that it reads what it wrote.
 const { createClient } = require("@libsql/client");
 const { isDeepStrictEqual } = require("node:util");
-const { NOTHING_DONE, isUnknown, pause } = require("./errors.js");
+const { NOT_COMMITTED, isUnknown, pause } = require("./errors.js");
 
 const CLIENTS = 8;
 const url = process.argv[2];
-let [calls, failed, isOver] = [0, 0, false];
-process.stdin.on("end", () => { isOver = true; }).resume();
+let [calls, failed, shouldStop] = [0, 0, false];
+process.stdin.on("end", () => { shouldStop = true; }).resume();
 
 // The different ways to write a value.
-const WAYS = [
+const WRITE_METHODS = [
   (db, set) => db.execute(set),
   (db, set) => db.execute({ sql: set.sql.replace("?", ":value").replace("?", ":key").replace("?", ":owner"), args: { value: set.args[0], key: set.args[1], owner: set.args[2] } }),
   (db, set) => db.batch(["SELECT 1", set], "write"),
@@ -34,7 +34,7 @@ async function untilDone(call) {
     try {
       return await call();
     } catch (error) {
-      if (isOver || (!NOTHING_DONE.includes(error.code) && !isUnknown(error))) throw error;
+      if (shouldStop || (!NOT_COMMITTED.includes(error.code) && !isUnknown(error))) throw error;
       await pause();
     }
   }
@@ -52,18 +52,18 @@ async function work(owner) {
     { sql: "DELETE FROM rows WHERE owner = ?", args: [owner] },
     ...rows.map(([key]) => ({ sql: "INSERT INTO rows VALUES (?, ?, NULL)", args: [owner, key] })),
   ], "write"));
-  for (let count = 0; !isOver; count++) {
-    const [key, way] = [count % 3, WAYS[count % WAYS.length]];
+  for (let count = 0; !shouldStop; count++) {
+    const [key, write] = [count % 3, WRITE_METHODS[count % WRITE_METHODS.length]];
     const value = [count, `text ${count}`, count + 0.5, null][count % 4];
     const set = { sql: "UPDATE rows SET value = ? WHERE key = ? AND owner = ?", args: [value, key, owner] };
     const after = rows.map((row) => (row[0] === key ? [key, value] : row));
     let possible = [after];
     try {
       calls++;
-      await way(db, set);
+      await write(db, set);
     } catch (error) {
       failed++;
-      if (NOTHING_DONE.includes(error.code)) possible = way === WAYS[4] ? [rows, after] : [rows];
+      if (NOT_COMMITTED.includes(error.code)) possible = write === WRITE_METHODS[4] ? [rows, after] : [rows];
       else if (isUnknown(error)) possible = [rows, after];
       else throw error;
       // Once a later write has committed, the failed write has either taken effect or never will.

@@ -11,12 +11,12 @@ import time
 import libsql
 
 sys.path.append("compat")
-from three import Three
+from replicas import Cluster
 
 NODE = {**os.environ, "NODE_PATH": "compat/node_modules"}
 
 
-class Database(Three):
+class Database(Cluster):
     """Three replicas behind one HAProxy address."""
 
     def __init__(self, port, under=()):
@@ -69,11 +69,11 @@ class Connection:
 
     def send(self, method, path, body=None):
         self.http.request(method, path, json.dumps(body) if isinstance(body, dict) else body, self.headers)
-        answer = self.http.getresponse()
-        body = answer.read()
-        if answer.status == 503:
+        response = self.http.getresponse()
+        body = response.read()
+        if response.status == 503:
             raise Unavailable(path, body)
-        assert answer.status < 300, (path, answer.status, body)
+        assert response.status < 300, (path, response.status, body)
         return body
 
     def manage(self, call, **settings):

@@ -10,8 +10,8 @@ const notes = sqliteTable("notes", { id: int().primaryKey(), text: text().notNul
 
 async function manage(method, path, settings) {
   const headers = { Authorization: `Bearer ${operatorToken}` };
-  const answer = await fetch(`${server}/v1/namespaces/${path}`, { method, headers, body: JSON.stringify(settings) });
-  if (!answer.ok) throw new Error(await answer.text());
+  const response = await fetch(`${server}/v1/namespaces/${path}`, { method, headers, body: JSON.stringify(settings) });
+  if (!response.ok) throw new Error(await response.text());
 }
 
 // The URL must end with a slash.
@@ -31,7 +31,7 @@ async function main() {
 
   await ada.db.insert(notes).values({ text: "of Ada" });
   await bob.db.batch([bob.db.insert(notes).values({ text: "of Bob" }), bob.db.insert(notes).values({ text: "also of Bob" })]);
-  await bob.db.transaction((one) => one.update(notes).set({ text: sql`upper(text)` }));
+  await bob.db.transaction((transaction) => transaction.update(notes).set({ text: sql`upper(text)` }));
   assert.deepStrictEqual(await ada.db.select().from(notes), [{ id: 1, text: "of Ada" }]);
   assert.deepStrictEqual(await bob.db.select().from(notes), [{ id: 1, text: "OF BOB" }, { id: 2, text: "ALSO OF BOB" }]);
 

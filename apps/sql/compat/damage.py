@@ -10,13 +10,13 @@ import tempfile
 from clients import Connection, Unavailable, figures, leader_among, start_load, until
 
 sys.path.append("compat")
-from three import serve
+from replicas import serve
 
 PORT, MEMBERS, TEXT = 11640, [1, 2, 3], "a text that is found in the files"
 STALE = {"x-little-raft-reads": "stale"}
 
 
-class Group:
+class Cluster:
     def __init__(self, directory):
         self.directory, self.replicas = directory, {}
         for replica in MEMBERS:
@@ -49,7 +49,7 @@ def remove(files):
         file.unlink()
 
 
-def own_text(replica, name):
+def local_text(replica, name):
     """Returns the text from a stale read on one replica, or the error message."""
     connection = Connection(PORT + replica)
     connection.headers = STALE
@@ -59,8 +59,8 @@ def own_text(replica, name):
         return str(error)
 
 
-def heals_beside_writers(group, damage, pattern):
-    leader = group.leader()
+def check_repair_during_writes(cluster, damage, pattern):
+    leader = cluster.leader()
     replica = leader % 3 + 1
     writers = start_load(PORT + leader, "INSERT INTO events VALUES (?)", ["ada", "bob"], clients=4, seconds=3)
     # Create and delete a database to force a sync. Without the sync, the replica would repair the
@@ -68,44 +68,44 @@ def heals_beside_writers(group, damage, pattern):
     Connection(PORT + replica).manage("gone/create")
     Connection(PORT + replica).send("DELETE", "/v1/namespaces/gone")
     Connection(PORT + replica).send("GET", "/file")
-    group.stop(replica)
-    (before,) = group.files(replica, "databases/ada.*.sqlite")
-    damage(group.files(replica, pattern))
-    group.start(replica)
-    until(lambda: own_text(replica, "ada") == TEXT)
+    cluster.stop(replica)
+    (before,) = cluster.files(replica, "databases/ada.*.sqlite")
+    damage(cluster.files(replica, pattern))
+    cluster.start(replica)
+    until(lambda: local_text(replica, "ada") == TEXT)
     until(lambda: damage is remove or not before.exists())
     figures(writers)
     for name in ["ada", "bob"]:
         assert len({Connection(PORT + member).send("GET", f"/dev/{name}/file") for member in MEMBERS}) == 1, f"the files of {name} differ"
 
 
-def says_so_until_a_copy_is_back(group):
+def check_error_until_a_copy_is_available(cluster):
     for replica in MEMBERS:
-        group.stop(replica)
+        cluster.stop(replica)
     for replica in [1, 2]:
-        flip_bits(group.files(replica, "databases/ada.*"))
-        group.start(replica)
-    leader = group.leader()
-    until(lambda: "DATABASE_CORRUPT" in own_text(leader, "ada"))
+        flip_bits(cluster.files(replica, "databases/ada.*"))
+        cluster.start(replica)
+    leader = cluster.leader()
+    until(lambda: "DATABASE_CORRUPT" in local_text(leader, "ada"))
     assert Connection(PORT + leader).metric("sql_database_corrupt") == 1
     Connection(PORT + leader).execute("bob", "INSERT INTO events VALUES (0)")
-    group.start(3)
-    until(lambda: all(own_text(replica, "ada") == TEXT for replica in MEMBERS))
+    cluster.start(3)
+    until(lambda: all(local_text(replica, "ada") == TEXT for replica in MEMBERS))
 
 
 def main():
     with tempfile.TemporaryDirectory(prefix="sql-") as directory:
-        group = Group(directory)
+        cluster = Cluster(directory)
         try:
-            connection = Connection(PORT + group.leader())
+            connection = Connection(PORT + cluster.leader())
             for name in ["ada", "bob"]:
                 connection.manage(f"{name}/create")
                 connection.execute(name, "CREATE TABLE events (x)", "CREATE TABLE texts (text)", f"INSERT INTO texts VALUES ('{TEXT}')")
             for damage, pattern in [(flip_bits, "databases/ada.*"), (remove, "databases/*"), (remove, "catalog")]:
-                heals_beside_writers(group, damage, pattern)
-            says_so_until_a_copy_is_back(group)
+                check_repair_during_writes(cluster, damage, pattern)
+            check_error_until_a_copy_is_available(cluster)
         finally:
-            for process in group.replicas.values():
+            for process in cluster.replicas.values():
                 process.kill()
                 process.wait()
     print("corrupt and deleted files were repaired, and a corrupt database did not affect the others")

@@ -8,8 +8,8 @@ const { eq } = require("drizzle-orm");
 const { isDocumented, pause } = require("./errors.js");
 
 const [url, directory] = process.argv.slice(2);
-let isOver = false;
-process.stdin.on("end", () => { isOver = true; }).resume();
+let shouldStop = false;
+process.stdin.on("end", () => { shouldStop = true; }).resume();
 
 const usersTable = sqliteTable("users_table", {
   id: int().primaryKey({ autoIncrement: true }),
@@ -39,10 +39,10 @@ async function firstSteps(db) {
   await db.insert(usersTable).values(user);
   assert.deepStrictEqual(await db.select().from(usersTable), [{ id: 1, ...user }]);
   await db.update(usersTable).set({ age: 31 }).where(eq(usersTable.email, user.email));
-  const ages = await db.transaction(async (one) => {
-    await one.insert(usersTable).values({ ...user, email: "one" });
-    await one.transaction((two) => two.insert(usersTable).values({ ...user, email: "two" }));
-    return one.select({ age: usersTable.age }).from(usersTable).orderBy(usersTable.id);
+  const ages = await db.transaction(async (outer) => {
+    await outer.insert(usersTable).values({ ...user, email: "one" });
+    await outer.transaction((nested) => nested.insert(usersTable).values({ ...user, email: "two" }));
+    return outer.select({ age: usersTable.age }).from(usersTable).orderBy(usersTable.id);
   });
   assert.deepStrictEqual(ages, [{ age: 31 }, { age: 30 }, { age: 30 }]);
   await db.delete(usersTable).where(eq(usersTable.email, user.email));
@@ -60,7 +60,7 @@ async function main() {
       if (error instanceof assert.AssertionError || !isDocumented(error)) throw error;
       await pause();
     }
-  } while (!isOver);
+  } while (!shouldStop);
   console.log(JSON.stringify({ rounds }));
 }
 

@@ -2,7 +2,7 @@
 
 // Nothing was committed. The client raises TRANSACTION_CLOSED for a transaction that has already
 // failed.
-exports.NOTHING_DONE = ["SQLITE_BUSY", "STREAM_EXPIRED", "NO_LEADER", "LEADER_FAILED", "TRANSACTION_CLOSED"];
+exports.NOT_COMMITTED = ["SQLITE_BUSY", "STREAM_EXPIRED", "NO_LEADER", "LEADER_FAILED", "TRANSACTION_CLOSED"];
 
 // The outcome is unknown. `fetch` throws a TypeError for a lost connection, and proxy errors appear
 // as SERVER_ERROR.
@@ -10,7 +10,7 @@ exports.isUnknown = (error) => error instanceof TypeError || ["OUTCOME_UNKNOWN",
 
 // Drizzle wraps the original error in `cause`.
 exports.isDocumented = (error) => {
-  const isReason = exports.NOTHING_DONE.includes(error.code) || exports.isUnknown(error);
+  const isReason = exports.NOT_COMMITTED.includes(error.code) || exports.isUnknown(error);
   return isReason || (error.cause !== undefined && exports.isDocumented(error.cause));
 };
 

@@ -9,7 +9,7 @@ import tempfile
 from clients import Connection, node, until
 
 sys.path.append("compat")
-from three import serve
+from replicas import serve
 
 PORT, MEMBERS, TOKEN = 11700, [1, 2, 3], secrets.token_urlsafe()
 

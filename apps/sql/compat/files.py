@@ -25,22 +25,22 @@ def dump(file):
 
 
 def main():
-    with Database(11570) as three:
-        path = pathlib.Path(three.dir.name, "file.sqlite")
-        execute(three.url, "CREATE TABLE before (x)")
+    with Database(11570) as cluster:
+        path = pathlib.Path(cluster.dir.name, "file.sqlite")
+        execute(cluster.url, "CREATE TABLE before (x)")
         before = make(path)
-        url = f"http://127.0.0.1:{three.port + 1}/file"
+        url = f"http://127.0.0.1:{cluster.port + 1}/file"
         urllib.request.urlopen(urllib.request.Request(url, path.read_bytes(), method="PUT"), timeout=60)
-        assert execute(three.url, "SELECT name FROM sqlite_schema ORDER BY name") == [("i",), ("t",)]
+        assert execute(cluster.url, "SELECT name FROM sqlite_schema ORDER BY name") == [("i",), ("t",)]
 
         # Each statement runs as one transaction that changes nearly all pages.
         for change in ["UPDATE t SET y = zeroblob(1900), x = x || '!'", "DELETE FROM t WHERE id % 5 = 0"]:
             before.execute(change)
-            execute(three.url, change)
+            execute(cluster.url, change)
         before.commit()
-        for port in three.ports():
-            with urllib.request.urlopen(f"http://127.0.0.1:{port}/file", timeout=60) as answer:
-                path.write_bytes(answer.read())
+        for port in cluster.ports():
+            with urllib.request.urlopen(f"http://127.0.0.1:{port}/file", timeout=60) as response:
+                path.write_bytes(response.read())
             after = sqlite3.connect(path)
             assert dump(after) == dump(before), f"the file from port {port} has different rows"
             assert after.execute("PRAGMA integrity_check").fetchall() == [("ok",)]

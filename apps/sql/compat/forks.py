@@ -25,10 +25,10 @@ class Clients:
         self.ports, self.calls = ports, collections.Counter()
         self.changed = threading.Condition()
         self.rows = {name: {} for name in NAMES}
-        self.forks, self.numbers, self.is_over = {}, itertools.count(), False
+        self.forks, self.numbers, self.should_stop = {}, itertools.count(), False
         self.longest = 0
-        works = [self.write] * WRITERS + [self.fork]
-        self.threads = [threading.Thread(target=self.repeat, args=[work], daemon=True) for work in works]
+        tasks = [self.write] * WRITERS + [self.fork]
+        self.threads = [threading.Thread(target=self.repeat, args=[work], daemon=True) for work in tasks]
 
     def avoid(self, port, ports):
         """Stops using `port`, and waits for its in-flight requests."""
@@ -37,7 +37,7 @@ class Clients:
             self.changed.wait_for(lambda: self.calls[port] == 0)
 
     def repeat(self, work):
-        while not self.is_over:
+        while not self.should_stop:
             with self.changed:
                 port = random.choice(self.ports)
                 self.calls[port] += 1
@@ -58,12 +58,12 @@ class Clients:
         numbers = [next(self.numbers) for _ in range(random.choice([1, 2]))]
         inserts = [f"INSERT INTO t VALUES (abs(random()), {number}) RETURNING id" for number in numbers]
         try:
-            answers = connection.execute(name, *inserts) if len(inserts) == 1 else connection.execute(name, "BEGIN", *inserts, "COMMIT")[1:-1]
+            responses = connection.execute(name, *inserts) if len(inserts) == 1 else connection.execute(name, "BEGIN", *inserts, "COMMIT")[1:-1]
         except Unavailable as error:
             # `check` verifies that these rows do not exist.
             assert "LEADER_FAILED" in str(error), error
             return
-        self.rows[name].update({str(number): rows[0][0] for number, rows in zip(numbers, answers)})
+        self.rows[name].update({str(number): rows[0][0] for number, rows in zip(numbers, responses)})
 
     def fork(self, connection, name):
         fork, before = f"fork-{next(self.numbers)}", dict(self.rows[name])
@@ -82,8 +82,8 @@ def rows_of(connection, name):
     return dict(rows)
 
 
-def check(three, clients):
-    connections = [Connection(port) for port in three.ports()]
+def check(cluster, clients):
+    connections = [Connection(port) for port in cluster.ports()]
     for name in NAMES:
         assert rows_of(connections[0], name) == clients.rows[name], f"the rows of {name} differ from the acknowledged ones"
     for fork, (name, before, first_later) in clients.forks.items():
@@ -96,8 +96,8 @@ def check(three, clients):
 
 
 def main():
-    with Database(11680) as three:
-        ports = three.ports()
+    with Database(11680) as cluster:
+        ports = cluster.ports()
         connection = Connection(leader_among(ports))
         for name in NAMES:
             connection.manage(f"{name}/create")
@@ -113,15 +113,15 @@ def main():
             if kill % 4 == 3:
                 # Suspend this leader with SIGSTOP before killing it, so that its connections stay
                 # open during the failover.
-                os.kill(three.processes[replica], signal.SIGSTOP)
+                os.kill(cluster.processes[replica], signal.SIGSTOP)
                 leader_among(clients.ports)
-            three.kill(replica)
+            cluster.kill(replica)
             until(lambda: Connection(leader).send("GET", "/file"))
             assert all(thread.is_alive() for thread in clients.threads), "a request failed"
-        clients.is_over = True
+        clients.should_stop = True
         for thread in clients.threads:
             thread.join()
-        check(three, clients)
+        check(cluster, clients)
         count = sum(map(len, clients.rows.values()))
         print(f"{KILLS} leaders killed: {count} rows and {len(clients.forks)} forks are correct on all replicas, and no outcome was unknown")
         print(f"maximum latency: {clients.longest:.2f} s")

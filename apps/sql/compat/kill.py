@@ -12,24 +12,24 @@ PAUSE = 5
 
 
 def main():
-    with Database(11550) as three:
-        alchemy = subprocess.Popen([sys.executable, "sql/compat/alchemy.py", three.url], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    with Database(11550) as cluster:
+        alchemy = subprocess.Popen([sys.executable, "sql/compat/alchemy.py", cluster.url], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         clients = {
-            "@libsql/client": node("calls.js", three.url),
-            "Drizzle": node("drizzle.js", three.url, f"{three.dir.name}/drizzle"),
+            "@libsql/client": node("calls.js", cluster.url),
+            "Drizzle": node("drizzle.js", cluster.url, f"{cluster.dir.name}/drizzle"),
             "SQLAlchemy": alchemy,
         }
         end = time.time() + SECONDS
         while time.time() < end:
             time.sleep(PAUSE)
-            three.kill(three.leader())
+            cluster.kill(cluster.leader())
             for name, client in clients.items():
                 assert client.poll() is None, f"{name} failed"
         for name, client in clients.items():
             output, _ = client.communicate(timeout=60)
             assert client.returncode == 0, f"{name} failed"
             print(f"{name}: {json.loads(output)}")
-        print(f"{three.kills} leaders killed, and no request returned a wrong result")
+        print(f"{cluster.kills} leaders killed, and no request returned a wrong result")
 
 
 main()

@@ -16,7 +16,7 @@ from clients import Connection, figures, leader_among, start_load, until
 
 sys.path.append("compat")
 from figures import show
-from three import replace, serve
+from replicas import replace, serve
 
 COUNT = int(sys.argv[1]) if len(sys.argv) > 1 else 10_000
 ONLY = sys.argv[2] if len(sys.argv) > 2 else None
@@ -43,12 +43,12 @@ def for_all(port, work, clients=16):
 
 
 def create(port):
-    def one(connection, name):
+    def create_one(connection, name):
         connection.manage(f"{name}/create")
         connection.execute(name, "BEGIN", *SCHEMA, f"INSERT INTO owner VALUES ('{name}')", "COMMIT")
 
     started_at = time.monotonic()
-    for_all(port, one)
+    for_all(port, create_one)
     seconds = time.monotonic() - started_at
     report(f"created {COUNT} databases with their tables in {seconds:.0f} s", seconds < 600)
 
@@ -77,7 +77,7 @@ def open_idle(port):
     print(f"read latency: {closed:.2f} ms for a closed database, {opened:.2f} ms for an open one")
 
 
-def read_beside_a_writer(port, clients):
+def measure_reads_during_writes(port, clients):
     seconds = 2 if ONLY else COUNT / 5000
     read = lambda: figures(start_load(port, SELECT, [NAMES[-1]], seconds=seconds, pause="1ms"))["p99_ms"] * 1000
     rounds = []
@@ -105,25 +105,25 @@ def restart(directory, replicas):
     report(f"all three replicas were killed and recovered within {seconds:.1f} s", seconds < 5)
 
 
-def return_after_long(directory, replicas, leader):
+def restart_lagging_replica(directory, replicas, leader):
     """Restarts a replica that lags behind the retained log. Its snapshot must omit the large,
     unchanged database.
     """
-    connection, away = Connection(leader), (leader - PORT) % 3 + 1
+    connection, lagging = Connection(leader), (leader - PORT) % 3 + 1
     connection.execute(NAMES[1], "INSERT INTO events (text) VALUES (randomblob(60000000))")
-    Connection(PORT + away).send("GET", f"/dev/{NAMES[1]}/file")
-    replicas[away].terminate()
-    replicas[away].wait()
-    files = lambda: set(pathlib.Path(directory, str(away), "state/databases").glob("*.sqlite"))
+    Connection(PORT + lagging).send("GET", f"/dev/{NAMES[1]}/file")
+    replicas[lagging].terminate()
+    replicas[lagging].wait()
+    files = lambda: set(pathlib.Path(directory, str(lagging), "state/databases").glob("*.sqlite"))
     before = files()
     for _ in range(200):
         connection.execute(NAMES[2], "UPDATE owner SET name = randomblob(1000000)")
     connection.execute(NAMES[2], "UPDATE owner SET name = 0")
-    replicas[away] = serve("sql", PORT, directory, away, [1, 2, 3])
-    until(lambda: Connection(PORT + away).send("GET", f"/dev/{NAMES[2]}/file"))
-    written = int(re.search(r"wchar: (\d+)", pathlib.Path(f"/proc/{replicas[away].pid}/io").read_text())[1]) / 1e6
-    brought = [file.name.split(".")[0] for file in files() - before]
-    assert brought == [NAMES[2]], f"the snapshot contained {brought}"
+    replicas[lagging] = serve("sql", PORT, directory, lagging, [1, 2, 3])
+    until(lambda: Connection(PORT + lagging).send("GET", f"/dev/{NAMES[2]}/file"))
+    written = int(re.search(r"wchar: (\d+)", pathlib.Path(f"/proc/{replicas[lagging].pid}/io").read_text())[1]) / 1e6
+    received = [file.name.split(".")[0] for file in files() - before]
+    assert received == [NAMES[2]], f"the snapshot contained {received}"
     assert written < 30, f"the replica wrote {written} MB"
     print(f"a lagging replica received only the changed database and wrote {written:.0f} MB")
 
@@ -152,15 +152,15 @@ def main():
         try:
             create(leader())
             if ONLY == "latency":
-                read_beside_a_writer(leader(), 64)
+                measure_reads_during_writes(leader(), 64)
             else:
                 restart(directory, replicas)
             if not ONLY:
                 open_idle(leader())
                 keep_busy(leader(), replicas)
                 for clients in [1, 64]:
-                    read_beside_a_writer(leader(), clients)
-                return_after_long(directory, replicas, leader())
+                    measure_reads_during_writes(leader(), clients)
+                restart_lagging_replica(directory, replicas, leader())
                 add_member(directory, replicas)
         finally:
             for process in replicas.values():

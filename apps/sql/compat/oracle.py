@@ -11,18 +11,18 @@ from clients import Database, execute
 STATEMENTS = 3_000
 
 
-def statement(chance):
-    column, number, text = chance.choice("ab"), chance.randint(-5, 50), chance.choice(["x", "Yy", "zz''z", ""])
-    condition = chance.choice([f"{column} < {number}", f"c = '{text}'", f"id % 7 = {number % 7}", "a IS NULL"])
-    return chance.choice(
+def statement(rng):
+    column, number, text = rng.choice("ab"), rng.randint(-5, 50), rng.choice(["x", "Yy", "zz''z", ""])
+    condition = rng.choice([f"{column} < {number}", f"c = '{text}'", f"id % 7 = {number % 7}", "a IS NULL"])
+    return rng.choice(
         [f"INSERT INTO t (a, b, c) VALUES ({number}, {number} * 1.5, '{text}')"] * 4
         + [f"INSERT INTO t (a) VALUES ({number}) RETURNING id, a, b"]
-        + [f"INSERT INTO u (k, v) VALUES ({number}, {chance.randint(0, 9)}) ON CONFLICT (k) DO UPDATE SET v = excluded.v"] * 2
+        + [f"INSERT INTO u (k, v) VALUES ({number}, {rng.randint(0, 9)}) ON CONFLICT (k) DO UPDATE SET v = excluded.v"] * 2
         + [f"UPDATE t SET a = a + 1, c = c || 'q' WHERE {condition}", f"UPDATE u SET k = k + 100 WHERE k = {number}"]
         + [f"DELETE FROM t WHERE {condition} AND id % 3 = 0", f"DELETE FROM u WHERE v = {number}"]
         + [f"SELECT * FROM t WHERE {condition} ORDER BY id", "SELECT count(*), sum(a), max(b), min(c) FROM t"] * 2
         + ["SELECT c, count(*) AS n FROM t GROUP BY c ORDER BY c", "SELECT t.id, u.v FROM t JOIN u ON u.k = t.a ORDER BY 1, 2"]
-        + [f"INSERT INTO u (k) VALUES ({number})", "SELECT * FROM log" if chance.random() < 0.9 else "DELETE FROM t"]
+        + [f"INSERT INTO u (k) VALUES ({number})", "SELECT * FROM log" if rng.random() < 0.9 else "DELETE FROM t"]
     )
 
 
@@ -38,11 +38,11 @@ def run(connection, sql):
 
 
 def main():
-    with Database(11560) as three:
-        execute(three.url, "SELECT 1")
-        replicas = [libsql.connect(f"http://127.0.0.1:{port}", auth_token="") for port in three.ports()]
+    with Database(11560) as cluster:
+        execute(cluster.url, "SELECT 1")
+        replicas = [libsql.connect(f"http://127.0.0.1:{port}", auth_token="") for port in cluster.ports()]
         plain = sqlite3.connect(":memory:")
-        chance = random.Random(1)
+        rng = random.Random(1)
         for sql in [
             "CREATE TABLE t (id INTEGER PRIMARY KEY, a INTEGER, b REAL, c TEXT)",
             "CREATE TABLE u (k INTEGER UNIQUE, v INTEGER)",
@@ -51,8 +51,8 @@ def main():
         ]:
             assert run(plain, sql) == run(replicas[0], sql) == []
         for number in range(STATEMENTS):
-            sql = statement(chance)
-            theirs, ours = run(plain, sql), run(chance.choice(replicas), sql)
+            sql = statement(rng)
+            theirs, ours = run(plain, sql), run(rng.choice(replicas), sql)
             assert ours == theirs, f"statement {number}: {sql}\nSQLite: {theirs}\nours: {ours}"
         print(f"{STATEMENTS} statements returned the same results as SQLite")
 

@@ -13,7 +13,7 @@ import urllib.parse
 import urllib.request
 
 sys.path.append("compat")
-from three import Three
+from replicas import Cluster
 
 HERE = pathlib.Path(__file__).parent
 FILES = ["mail", "shop", "web", "worker"]
@@ -62,23 +62,23 @@ def read(port, query):
 
 def main():
     total = LINES * len(FILES)
-    with tempfile.TemporaryDirectory() as directory, Three("logs", 11480) as three:
-        leader = lambda: int(get(three.port, "ready").split()[2])
+    with tempfile.TemporaryDirectory() as directory, Cluster("logs", 11480) as cluster:
+        leader = lambda: int(get(cluster.port, "ready").split()[2])
         leader()
         for name in FILES:
             pathlib.Path(directory, f"{name}.log").write_text("\n".join(lines(name)) + "\n")
         begin = time.monotonic()
         with open(f"{directory}/stderr", "w") as stderr:
-            environment = {**os.environ, "DIRECTORY": directory, "PORT": str(three.port)}
+            environment = {**os.environ, "DIRECTORY": directory, "PORT": str(cluster.port)}
             command = ["target/compat/collector", "--config", HERE / "config.yaml"]
             collector = subprocess.Popen(command, env=environment, stderr=stderr)
         for kill in range(1, KILLS + 1):
-            while (before := stored(three.port)) < total * kill // (KILLS + 1):
+            while (before := stored(cluster.port)) < total * kill // (KILLS + 1):
                 assert time.monotonic() < begin + SECONDS_MAX, f"timed out with {before} lines stored"
                 time.sleep(0.05)
             assert before < total, "the collector finished before the last kill"
-            three.kill(leader())
-        while stored(three.port) < total and time.monotonic() < begin + SECONDS_MAX:
+            cluster.kill(leader())
+        while stored(cluster.port) < total and time.monotonic() < begin + SECONDS_MAX:
             time.sleep(0.2)
         seconds = time.monotonic() - begin
         collector.terminate()
@@ -87,13 +87,13 @@ def main():
 
         lost = repeated = 0
         for name in FILES:
-            found, expected = read(three.port, f'{{log_file_name="{name}.log"}}'), lines(name)
+            found, expected = read(cluster.port, f'{{log_file_name="{name}.log"}}'), lines(name)
             lost += len(set(expected) - set(found))
             repeated += len(found) - len(set(found))
             if found != expected:
                 at = next((at for at, pair in enumerate(zip(found, expected)) if pair[0] != pair[1]), len(found))
                 print(f"{name}: {len(found)} lines, first difference at index {at}: {found[at : at + 5]}")
-        print(f"{total} lines in {seconds:.0f} s, {three.kills} leaders killed, {again} requests retried, lost: {lost}, duplicated: {repeated}")
+        print(f"{total} lines in {seconds:.0f} s, {cluster.kills} leaders killed, {again} requests retried, lost: {lost}, duplicated: {repeated}")
         assert lost == repeated == 0
 
 

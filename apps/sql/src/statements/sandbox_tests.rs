@@ -52,7 +52,7 @@ fn direct_only_functions_are_denied() {
     for (name, count) in functions {
         let sql = format!("SELECT {name}({})", vec!["1"; count.into()].join(", "));
         let rejected = code(&mut database.session(), &sql);
-        // `compat/beside.py` compares this function's error with that of sqld.
+        // `compat/sqld.py` compares this function's error with that of sqld.
         let by_sqlite = (name == "load_extension").then_some("SQLITE_UNKNOWN");
         assert_eq!(rejected, by_sqlite.or(Some("SQLITE_AUTH")), "{sql}");
     }

@@ -65,7 +65,7 @@ def replace(app, port, directory, old, new):
     return process
 
 
-class Three:
+class Cluster:
     def __init__(self, app, port, under=()):
         """`under` is a wrapper command, such as `strace`."""
         self.port = port
