@@ -13,7 +13,7 @@ import libsql
 
 sys.path += ["compat", "sql/compat"]
 from clients import execute
-from replicas import Cluster
+from replicas import Cluster, until
 
 
 def jobs(cluster):
@@ -22,12 +22,7 @@ def jobs(cluster):
             client.sendall(request)
             return client.makefile("rb").readline()
 
-    while True:
-        try:
-            assert send(b"put 0 0 60 2\r\nok\r\n") == b"INSERTED 1\r\n"
-            break
-        except OSError:
-            time.sleep(0.1)
+    assert until(lambda: send(b"put 0 0 60 2\r\nok\r\n")) == b"INSERTED 1\r\n"
     send(b"delete 1\r\n")
     largest = b"x" * 65_535
     for request, expected in [
@@ -53,8 +48,7 @@ def jobs(cluster):
         assert client.makefile("rb").readline() == b"RESERVED 2 65535\r\n"
     assert send(b"reserve-with-timeout 10\r\n", cluster.port + 1) == b"RESERVED 2 65535\r\n"
     # The job stays reserved until the disconnect is committed.
-    while send(b"delete 2\r\n", cluster.port + 2) == b"NOT_FOUND\r\n":
-        time.sleep(0.1)
+    until(lambda: send(b"delete 2\r\n", cluster.port + 2) != b"NOT_FOUND\r\n")
     assert send(b"peek-ready\r\n") == b"NOT_FOUND\r\n"
     print("jobs: all invalid requests were rejected")
 
@@ -75,12 +69,7 @@ def logs(cluster):
     def line(labels, when, text="hello"):
         return {"streams": [{"stream": labels, "values": [[str(when), text]]}]}
 
-    while True:
-        try:
-            urllib.request.urlopen(f"{url}/ready")
-            break
-        except OSError:
-            time.sleep(0.1)
+    until(lambda: urllib.request.urlopen(f"{url}/ready"))
     app = {"app": "test"}
     for body, code, reason in [
         (line({}, now), 400, "at least one label"),

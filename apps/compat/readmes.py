@@ -8,10 +8,10 @@ import sys
 
 import greenstalk
 
-from replicas import Cluster
+from replicas import Cluster, until
 
 sys.path.append("sql/compat")
-from clients import Connection, until
+from clients import Connection
 
 JOBS_PORT, SQL_PORT = 11480, 11490
 

@@ -4,28 +4,22 @@ data.
 
 import shutil
 import tempfile
-import time
 
 import greenstalk
-from replicas import replace, serve
+from replicas import replace, serve, until
 
 PORT = 11600
 
 
 def connect(replica):
-    while True:
-        try:
-            return greenstalk.Client(("127.0.0.1", PORT + replica))
-        except OSError:
-            time.sleep(0.1)
+    return until(lambda: greenstalk.Client(("127.0.0.1", PORT + replica)))
 
 
-def reserve(client):
-    while True:
-        try:
-            return client.reserve(timeout=30)
-        except greenstalk.Error:
-            pass  # A read times out if no leader is elected within five seconds.
+def try_reserve(replica):
+    try:
+        return connect(replica).reserve(timeout=30)
+    except greenstalk.Error:
+        return None  # A read times out if no leader is elected within five seconds.
 
 
 def main():
@@ -38,7 +32,7 @@ def main():
 
         replicas[4] = replace("jobs", PORT, directory, 3, 4)
         replicas[1].kill()
-        assert reserve(connect(4)).body == "before"
+        assert until(lambda: try_reserve(4), seconds=180).body == "before"
         for replica in replicas.values():
             replica.kill()
             replica.wait()

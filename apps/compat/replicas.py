@@ -23,6 +23,21 @@ def fail_at_the_end(failure):
 threading.excepthook = fail_at_the_end
 
 
+def until(condition, seconds=60):
+    """Polls `condition` and returns its first truthy result. An unreachable or unready replica
+    counts as false.
+    """
+    end = time.monotonic() + seconds
+    while True:
+        try:
+            if found := condition():
+                return found
+        except OSError:
+            pass
+        assert time.monotonic() < end, "timed out"
+        time.sleep(0.02)
+
+
 def address(port, replica):
     """Returns a replica's ID and peer address in the format of `--members`."""
     return f"{replica}=127.0.0.1:{port + 1000 + replica}"
@@ -59,13 +74,17 @@ def replace(app, port, directory, old, new):
 
     member("replace", str(old), address(port, new))
     process = serve(app, port, directory, new, [new], "--join", first, "--peer-address", own)
+    deadline = time.monotonic() + 600
     while "learner" in member("list"):
         assert process.poll() is None, "the new replica has exited"
+        assert time.monotonic() < deadline, "the new replica is still a learner"
         time.sleep(0.2)
     return process
 
 
 class Cluster:
+    """The `demo` subcommand of an app, which restarts each replica that is killed."""
+
     def __init__(self, app, port, under=()):
         """`under` is a wrapper command, such as `strace`."""
         self.port = port
@@ -97,16 +116,14 @@ class Cluster:
         process = self.processes[replica]
         subprocess.run(["kill", "-9", str(process)], check=True)
         self.kills += 1
-        while self.processes.get(replica) in (None, process):
-            time.sleep(0.1)
+        until(lambda: self.processes.get(replica) not in (None, process))
 
     def kill_all(self):
         """Kills all three replicas at once."""
         before = dict(self.processes)
         subprocess.run(["kill", "-9", *map(str, before.values())], check=True)
         self.kills += 3
-        while len(self.processes) < 3 or set(self.processes.values()) & set(before.values()):
-            time.sleep(0.1)
+        until(lambda: all(self.processes.get(replica) not in (None, before.get(replica)) for replica in [1, 2, 3]))
 
     def __enter__(self):
         return self

@@ -16,12 +16,13 @@ import time
 import greenstalk
 
 sys.path.append("compat")
-from replicas import Cluster
+from replicas import Cluster, until
 
 PORT = 11470
 PROXY = ("127.0.0.1", PORT + 3)
 NUMBERS = [3, 5, 7]
 TOTAL = 83
+ATTEMPTS = 1200
 
 readme = pathlib.Path("jobs/README.md").read_text()
 recipe = {}
@@ -45,24 +46,24 @@ class CrashingClient:
 
 
 def retry(function, *arguments):
-    """Calls `function` with a new connection until it succeeds."""
-    while True:
+    """Calls `function` with a new connection until it succeeds, or has failed `ATTEMPTS` times."""
+    for _ in range(ATTEMPTS):
         with contextlib.suppress(OSError, greenstalk.Error), greenstalk.Client(PROXY) as client:
             return function(client, *arguments)
         time.sleep(0.1)
+    raise AssertionError(f"{function.__name__} has failed {ATTEMPTS} times")
 
 
 def await_stats(**expected):
-    while True:
+    def has_expected_counts():
         stats = retry(greenstalk.Client.stats)
-        if all(stats[f"current-jobs-{state}"] == count for state, count in expected.items()):
-            return
-        time.sleep(0.02)
+        return all(stats[f"current-jobs-{state}"] == count for state, count in expected.items())
+
+    until(has_expected_counts, seconds=180)
 
 
 def await_results(count):
-    while retry(greenstalk.Client.stats_tube, "results")["current-jobs-ready"] < count:
-        time.sleep(0.02)
+    until(lambda: retry(greenstalk.Client.stats_tube, "results")["current-jobs-ready"] >= count, seconds=180)
 
 
 def start(function):

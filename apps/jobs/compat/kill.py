@@ -1,6 +1,7 @@
 """Clients produce and consume jobs while replicas are killed. Every acknowledged job must run."""
 
 import collections
+import contextlib
 import itertools
 import pathlib
 import socket
@@ -13,10 +14,11 @@ import greenstalk
 import pystalk
 
 sys.path.append("compat")
-from replicas import Cluster
+from replicas import Cluster, until
 
 JOBS = 5000
 PRODUCERS = 4
+TIMEOUT_SECONDS = 180
 HERE = pathlib.Path(__file__).parent
 
 
@@ -26,6 +28,7 @@ class Test:
         self.accepted = []
         self.runs = collections.Counter()
         self.should_stop = False
+        self.node = None
 
     def clients(self, first):
         """Yields connections to the replicas in round-robin order."""
@@ -35,12 +38,11 @@ class Test:
             except OSError:
                 time.sleep(0.1)
 
-    def put(self, producer):
-        clients = self.clients(producer % 3)
+    def put(self, first, bodies):
+        clients = self.clients(first)
         client = next(clients)
-        for number in range(JOBS // PRODUCERS):
+        for body in bodies:
             while True:
-                body = f"{producer}-{number}"
                 try:
                     client.put(body, ttr=5)
                     self.accepted.append(body)
@@ -72,8 +74,8 @@ class Test:
                 # The client reconnects automatically.
                 time.sleep(0.01)
 
-    def work_with_jackd(self, first):
-        for port in itertools.cycle(self.cluster.ports()[first:]):
+    def work_with_jackd(self):
+        for port in itertools.cycle(self.cluster.ports()):
             if self.should_stop:
                 return
             self.node = subprocess.Popen(["node", HERE / "worker.js", str(port)], stdout=subprocess.PIPE, text=True)
@@ -85,13 +87,41 @@ class Test:
 
     def stats(self):
         """Returns the stats of the first replica that responds and has a leader."""
-        for client in self.clients(0):
-            try:
+        ports = itertools.cycle(self.cluster.ports())
+
+        def try_next_replica():
+            with contextlib.suppress(greenstalk.Error), greenstalk.Client(("127.0.0.1", next(ports))) as client:
                 stats = client.stats()
                 if stats["leader"] != "none":
                     return stats
-            except (OSError, greenstalk.Error):
-                pass
+            return None
+
+        return until(try_next_replica, TIMEOUT_SECONDS)
+
+    def kill_leader(self):
+        self.cluster.kill(int(self.stats()["leader"]))
+
+    def put_during(self, fault, bodies):
+        """Puts the jobs concurrently, and calls `fault` once a quarter of them are acknowledged."""
+        before = len(self.accepted)
+        for number in range(PRODUCERS):
+            start_thread(self.put, number % 3, bodies[number::PRODUCERS])
+        until(lambda: len(self.accepted) >= before + len(bodies) // 4, TIMEOUT_SECONDS)
+        fault()
+        until(lambda: len(self.accepted) == before + len(bodies), TIMEOUT_SECONDS)
+
+    def is_drained(self):
+        stats = self.stats()
+        return not any(stats[f"current-jobs-{state}"] for state in ["ready", "reserved", "delayed"])
+
+
+def start_thread(target, *arguments):
+    """Starts a daemon thread, so that a failed test exits. An exception in it fails the test; see
+    `replicas.fail_at_the_end`.
+    """
+    thread = threading.Thread(target=target, args=arguments, daemon=True)
+    thread.start()
+    return thread
 
 
 def main():
@@ -99,26 +129,25 @@ def main():
     with Cluster("jobs", 11420) as cluster:
         test = Test(cluster)
         test.stats()
-        producers = [threading.Thread(target=test.put, args=[number]) for number in range(PRODUCERS)]
-        works = [test.work_with_greenstalk, test.work_with_greenstalk, test.work_with_pystalk, test.work_with_jackd]
-        workers = [threading.Thread(target=work, args=[number % 3]) for number, work in enumerate(works)]
-        for thread in producers + workers:
-            thread.start()
-        for _ in range(5):
-            time.sleep(1)
-            cluster.kill(int(test.stats()["leader"]))
-        cluster.kill_all()
-        for thread in producers:
-            thread.join()
-        while any(test.stats()[f"current-jobs-{state}"] for state in ["ready", "reserved", "delayed"]):
-            time.sleep(0.2)
+        workers = [
+            start_thread(test.work_with_greenstalk, 0),
+            start_thread(test.work_with_greenstalk, 1),
+            start_thread(test.work_with_pystalk, 2),
+            start_thread(test.work_with_jackd),
+        ]
+        bodies = [f"job-{number}" for number in range(JOBS)]
+        faults = [test.kill_leader] * 5 + [cluster.kill_all]
+        for number, fault in enumerate(faults):
+            test.put_during(fault, bodies[number :: len(faults)])
+        until(test.is_drained, TIMEOUT_SECONDS)
         test.should_stop = True
         test.node.kill()
         for thread in workers:
-            thread.join()
+            thread.join(TIMEOUT_SECONDS)
+            assert not thread.is_alive(), "a worker did not stop"
         lost = set(test.accepted) - set(test.runs)
-        more = sum(runs > 1 for runs in test.runs.values())
-        print(f"{len(test.accepted)} jobs, {cluster.kills} kills, lost: {len(lost)}, ran more than once: {more}")
+        repeated = sum(runs > 1 for runs in test.runs.values())
+        print(f"{len(test.accepted)} jobs, {cluster.kills} kills, lost: {len(lost)}, ran more than once: {repeated}")
         assert len(test.accepted) == JOBS and not lost, lost
 
 

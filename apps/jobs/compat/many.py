@@ -1,17 +1,14 @@
 """Helpers for sending requests on many connections concurrently."""
 
 import socket
-import time
+
+from replicas import until
 
 
 def connect(port):
     """Retries until the replica accepts the connection."""
-    while True:
-        try:
-            client = socket.create_connection(("127.0.0.1", port))
-            return client, client.makefile("rb")
-        except OSError:
-            time.sleep(0.1)
+    client = until(lambda: socket.create_connection(("127.0.0.1", port)))
+    return client, client.makefile("rb")
 
 
 def send_all(clients, requests):

@@ -4,11 +4,12 @@ except for times and process details.
 
 import random
 import re
-import socket
 import subprocess
 import sys
 import tempfile
-import time
+
+sys.path += ["compat", "jobs/compat"]
+from many import connect
 
 TUBES = ["a", "b", "default"]
 
@@ -20,13 +21,7 @@ class Server:
 
     def __init__(self, command, port):
         self.process = subprocess.Popen(command, stderr=subprocess.DEVNULL)
-        self.clients = []
-        while len(self.clients) < 4:
-            try:
-                client = socket.create_connection(("127.0.0.1", port))
-                self.clients.append((client, client.makefile("rb")))
-            except OSError:
-                time.sleep(0.1)
+        self.clients = [connect(port) for _ in range(4)]
         # A response guarantees that the server has registered the connection.
         for client in range(3):
             self.send(client, b"list-tube-used\r\n")

@@ -57,7 +57,9 @@ def main():
 
         workers = connect_workers(cluster.ports())
         waiting = [0]
+        deadline = time.monotonic() + 180
         while sum(waiting) < WORKERS * 2 // 3 + FILES // 2 or WARNING not in cluster.output():
+            assert time.monotonic() < deadline, f"the workers did not arrive: {waiting} are waiting"
             time.sleep(0.1)
             waiting = [client.stats()["current-waiting"] for client in clients]
         print(f"{sum(waiting):,} of {WORKERS:,} workers are waiting for a job, the rest are in the listen backlog", flush=True)

@@ -1,4 +1,6 @@
-"""Repeats the first steps of the SQLAlchemy tutorial until stdin closes."""
+"""Repeats the first steps of the SQLAlchemy tutorial until stdin closes and they have succeeded at
+least once.
+"""
 
 import json
 import sys
@@ -70,7 +72,7 @@ def main():
                 raise
             engine.dispose()
             time.sleep(0.02)
-        if should_stop.is_set():
+        if should_stop.is_set() and rounds > 0:
             print(json.dumps({"rounds": rounds}))
             return
 

@@ -11,7 +11,7 @@ import time
 import libsql
 
 sys.path.append("compat")
-from replicas import Cluster
+from replicas import Cluster, until
 
 NODE = {**os.environ, "NODE_PATH": "compat/node_modules"}
 
@@ -37,7 +37,8 @@ class Database(Cluster):
 
 
 def execute(url, sql):
-    """Retries a statement until it succeeds."""
+    """Retries a statement until it succeeds, for at most two minutes."""
+    deadline = time.monotonic() + 120
     while True:
         try:
             connection = libsql.connect(url, auth_token="")
@@ -45,7 +46,7 @@ def execute(url, sql):
             connection.commit()
             return rows
         except ValueError as error:
-            if "SQLITE_UNKNOWN" in str(error) or "PARSE" in str(error):
+            if "SQLITE_UNKNOWN" in str(error) or "PARSE" in str(error) or time.monotonic() > deadline:
                 raise
             time.sleep(0.1)
 
@@ -89,21 +90,6 @@ class Connection:
     def metric(self, name):
         lines = self.send("GET", "/metrics").decode().splitlines()
         return sum(float(line.split()[-1]) for line in lines if line.partition("{")[0].partition(" ")[0] == name)
-
-
-def until(condition, seconds=60):
-    """Polls `condition` and returns its first truthy result. An unreachable or unready replica
-    counts as false.
-    """
-    end = time.monotonic() + seconds
-    while True:
-        try:
-            if found := condition():
-                return found
-        except OSError:
-            pass
-        assert time.monotonic() < end, "timed out"
-        time.sleep(0.02)
 
 
 def leader_among(ports):

@@ -7,10 +7,10 @@ import signal
 import sys
 import tempfile
 
-from clients import Connection, Unavailable, figures, leader_among, start_load, until
+from clients import Connection, Unavailable, figures, leader_among, start_load
 
 sys.path.append("compat")
-from replicas import serve
+from replicas import serve, until
 
 PORT, MEMBERS, TEXT = 11640, [1, 2, 3], "a text that is found in the files"
 STALE = {"x-little-raft-reads": "stale"}

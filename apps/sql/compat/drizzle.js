@@ -1,4 +1,5 @@
-// Repeats Drizzle's getting-started steps (a migration and CRUD queries) until stdin closes.
+// Repeats Drizzle's getting-started steps (a migration and CRUD queries) until stdin closes and
+// they have succeeded at least once.
 const assert = require("node:assert");
 const fs = require("node:fs");
 const { drizzle } = require("drizzle-orm/libsql");
@@ -60,7 +61,7 @@ async function main() {
       if (error instanceof assert.AssertionError || !isDocumented(error)) throw error;
       await pause();
     }
-  } while (!shouldStop);
+  } while (!shouldStop || rounds === 0);
   console.log(JSON.stringify({ rounds }));
 }
 

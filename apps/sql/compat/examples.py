@@ -6,10 +6,10 @@ import subprocess
 import sys
 import tempfile
 
-from clients import Connection, node, until
+from clients import Connection, node
 
 sys.path.append("compat")
-from replicas import serve
+from replicas import serve, until
 
 PORT, MEMBERS, TOKEN = 11700, [1, 2, 3], secrets.token_urlsafe()
 

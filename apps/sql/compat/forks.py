@@ -13,7 +13,10 @@ import sys
 import threading
 import time
 
-from clients import Connection, Database, Unavailable, leader_among, until
+from clients import Connection, Database, Unavailable, leader_among
+
+sys.path.append("compat")
+from replicas import until
 
 KILLS = int(sys.argv[1]) if len(sys.argv) > 1 else 20
 NAMES = [f"customer-{number}" for number in range(100)]

@@ -12,11 +12,11 @@ import sys
 import tempfile
 import time
 
-from clients import Connection, figures, leader_among, start_load, until
+from clients import Connection, figures, leader_among, start_load
 
 sys.path.append("compat")
 from figures import show
-from replicas import replace, serve
+from replicas import replace, serve, until
 
 COUNT = int(sys.argv[1]) if len(sys.argv) > 1 else 10_000
 ONLY = sys.argv[2] if len(sys.argv) > 2 else None
