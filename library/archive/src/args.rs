@@ -25,13 +25,13 @@ pub struct WriteArgs {
     #[arg(long, requires = "archive_url")]
     pub archive_key_file: Option<PathBuf>,
     /// Maximum time by which the archive may lag behind the cluster.
-    #[arg(long, default_value = "1s", value_parser = duration)]
+    #[arg(long, default_value = "1s", value_parser = parse_duration)]
     pub archive_max_lag: Duration,
     /// Interval between snapshots in the archive.
-    #[arg(long, default_value = "1h", value_parser = duration)]
+    #[arg(long, default_value = "1h", value_parser = parse_duration)]
     pub archive_snapshot_interval: Duration,
     /// How far back point-in-time recovery is possible.
-    #[arg(long, default_value = "14d", value_parser = duration)]
+    #[arg(long, default_value = "14d", value_parser = parse_duration)]
     pub archive_retention: Duration,
 }
 
@@ -149,7 +149,7 @@ fn open(url: &str, key_file: Option<&Path>) -> Result<Archive, ArchiveError> {
     Ok(key.into_iter().fold(Archive::open(url)?, Archive::with_key))
 }
 
-fn duration(text: &str) -> Result<Duration, &'static str> {
+fn parse_duration(text: &str) -> Result<Duration, &'static str> {
     // Reject 0, because other tools use it to mean "never".
     let min = Duration::from_millis(10);
     let max = Duration::from_secs(100 * 366 * 86_400);

@@ -20,6 +20,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::error::{ArchiveError, MISSING, Result};
 use crate::request::Timeouts;
 use crate::seal::{Key, seal, unseal};
+use crate::time::NANOS_PER_MINUTE;
 
 /// The minimum interval between two warnings about retries.
 const WARNING_INTERVAL: Duration = Duration::from_secs(20);
@@ -42,8 +43,8 @@ pub(crate) struct MergePolicy {
 
 impl MergePolicy {
     pub const DEFAULT: Self = Self {
-        window: 300_000_000_000,
-        delay: 120_000_000_000,
+        window: 5 * NANOS_PER_MINUTE,
+        delay: 2 * NANOS_PER_MINUTE,
     };
 }
 
@@ -179,7 +180,7 @@ impl Bucket {
         };
         let result = self.wait(self.runtime.spawn_blocking(|| work(root)))?;
         let result = result.unwrap_or_else(|error| Err(error.into()));
-        result.map_err(|error| self.failed(&error.to_string()))
+        result.map_err(|error| self.store_error(&error.to_string()))
     }
 
     /// Like [`create`](Self::create), for a command that an operator may run as root.
@@ -312,20 +313,20 @@ impl Bucket {
         });
         let results = self.wait(future::try_join_all(requests))?;
         (self.has_succeeded).fetch_or(results.is_ok(), Ordering::Relaxed);
-        results.map_err(|reason| self.failed(&reason))
+        results.map_err(|reason| self.store_error(&reason))
     }
 
     fn warn_of_retry(&self, reason: &str) {
         let mut warned_at = self.warned_at.lock();
         if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             *warned_at = Some(Instant::now());
-            let error = self.failed(reason);
+            let error = self.store_error(reason);
             let limit = self.timeouts.retry;
             tracing::warn!("retrying for up to {limit:?}: {error}");
         }
     }
 
-    fn failed(&self, reason: &str) -> ArchiveError {
+    fn store_error(&self, reason: &str) -> ArchiveError {
         let url = self.url.to_string();
         let reason = reason.into();
         ArchiveError::Store { url, reason }

@@ -70,7 +70,7 @@ impl Bucket {
         let mut bytes = 0;
         let mut add = |listed: Vec<ObjectMeta>, parse: fn(&str) -> Option<LogObject>| {
             bytes += listed.iter().map(|object| object.size).sum::<u64>();
-            objects.extend(parsed(&listed, parse));
+            objects.extend(parse_names(&listed, parse));
         };
         for hour in self.hours(&timeline.log())? {
             let dir = format!("{}/{hour}", timeline.log());
@@ -130,12 +130,12 @@ impl Bucket {
     }
 
     pub fn names<N: Ord>(&self, dir: &str, parse: fn(&str) -> Option<N>) -> Result<Vec<N>> {
-        Ok(parsed(&self.list(dir)?, parse))
+        Ok(parse_names(&self.list(dir)?, parse))
     }
 }
 
 /// Parses and sorts the names of these objects.
-pub(crate) fn parsed<N: Ord>(objects: &[ObjectMeta], parse: fn(&str) -> Option<N>) -> Vec<N> {
+pub(crate) fn parse_names<N: Ord>(objects: &[ObjectMeta], parse: fn(&str) -> Option<N>) -> Vec<N> {
     let names = objects
         .iter()
         .filter_map(|object| parse(object.location.filename()?));

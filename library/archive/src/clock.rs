@@ -8,13 +8,13 @@ use std::time::SystemTime;
 
 use minicbor::{Decode, Encode};
 
-use crate::time::{nanos, system_time};
+use crate::time::{NANOS_PER_SECOND, nanos, system_time};
 
-/// The writer archives a sample whenever the offset between the clocks has changed by this many
-/// nanoseconds. A larger change between two consecutive samples therefore indicates a clock jump.
-const STEP: u64 = 1_000_000_000;
-/// The offset, in nanoseconds, below which the clocks are considered in sync again.
-const SETTLED: u64 = STEP / 10;
+/// The writer archives a sample whenever the offset between the clocks has changed by this much.
+/// A larger change between two consecutive samples therefore indicates a clock jump.
+const DRIFT_MAX_NANOS: u64 = NANOS_PER_SECOND;
+/// The offset below which the clocks are considered in sync again.
+const SYNC_TOLERANCE_NANOS: u64 = DRIFT_MAX_NANOS / 10;
 
 /// A simultaneous reading of both clocks, in nanoseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
@@ -32,7 +32,7 @@ impl ClockSample {
             let before = nanos(wall());
             let cluster = cluster();
             let wall = nanos(wall());
-            if wall.abs_diff(before) < SETTLED / 2 {
+            if wall.abs_diff(before) < SYNC_TOLERANCE_NANOS / 2 {
                 return Self { cluster, wall };
             }
         }
@@ -79,7 +79,7 @@ fn saturate(value: i128) -> u64 {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SampleFilter {
     archived: ClockSample,
-    /// The newest sample. Its offset is within [`STEP`] of the archived one.
+    /// The newest sample. Its offset is within [`DRIFT_MAX_NANOS`] of the archived one.
     pub latest: ClockSample,
 }
 
@@ -99,12 +99,18 @@ impl SampleFilter {
         // After a restart, cluster time can be earlier than the end of the archive.
         now.cluster = now.cluster.max(self.latest.cluster.saturating_add(1));
         let was_in_sync = self.archived.offset() == 0;
-        if now.wall.abs_diff(now.cluster) < if was_in_sync { STEP } else { SETTLED } {
+        if now.wall.abs_diff(now.cluster)
+            < if was_in_sync {
+                DRIFT_MAX_NANOS
+            } else {
+                SYNC_TOLERANCE_NANOS
+            }
+        {
             now = ClockSample::in_sync(now.cluster);
         }
         let previous = std::mem::replace(&mut self.latest, now);
         let has_settled = now.offset() == 0 && !was_in_sync;
-        (has_settled || now.drift(self.archived) >= STEP).then(|| {
+        (has_settled || now.drift(self.archived) >= DRIFT_MAX_NANOS).then(|| {
             self.archived = now;
             [previous, now]
         })
@@ -163,8 +169,9 @@ impl WallClock {
     /// Returns the wall-clock times before and after each jump.
     pub(crate) fn jumps(&self) -> Vec<(SystemTime, SystemTime)> {
         let pairs = self.samples.windows(2);
-        let jumps =
-            pairs.filter(|pair| pair[0].drift(pair[1]) >= STEP && !is_steady(pair[0], pair[1]));
+        let jumps = pairs.filter(|pair| {
+            pair[0].drift(pair[1]) >= DRIFT_MAX_NANOS && !is_steady(pair[0], pair[1])
+        });
         jumps
             .map(|pair| (system_time(pair[0].wall), system_time(pair[1].wall)))
             .collect()
@@ -199,7 +206,7 @@ impl WallClock {
             [exact, uncertain].concat()
         };
         all.sort();
-        all.dedup_by(|later, earlier| *later - *earlier < STEP / 2);
+        all.dedup_by(|later, earlier| *later - *earlier < DRIFT_MAX_NANOS / 2);
         match all[..] {
             [] => Translation::Outside,
             [cluster] if is_certain => Translation::Unique(cluster),
@@ -228,12 +235,12 @@ impl WallClock {
 fn is_steady(from: ClockSample, to: ClockSample) -> bool {
     let drift = from.drift(to);
     let elapsed = to.cluster.saturating_sub(from.cluster);
-    drift < STEP && drift <= elapsed / 2 + SETTLED
+    drift < DRIFT_MAX_NANOS && drift <= elapsed / 2 + SYNC_TOLERANCE_NANOS
 }
 
 /// Returns whether the wall clock may have shown `wall` between two samples that enclose a jump.
 fn is_near_jump(wall: u64, from: ClockSample, to: ClockSample) -> bool {
-    let elapsed = to.cluster.saturating_sub(from.cluster).max(STEP);
+    let elapsed = to.cluster.saturating_sub(from.cluster).max(DRIFT_MAX_NANOS);
     let is_within =
         |distance: Option<u64>| distance.is_some_and(|distance_nanos| distance_nanos <= elapsed);
     is_within(wall.checked_sub(from.wall)) || is_within(to.wall.checked_sub(wall))
@@ -250,13 +257,14 @@ fn interpolate(value: u64, from: [u64; 2], to: [u64; 2]) -> u64 {
 mod tests {
     use super::*;
 
-    const TICK: u64 = STEP / 2;
-    const START: u64 = 1_000_000 * STEP;
+    const SECOND: u64 = NANOS_PER_SECOND;
+    const TICK: u64 = SECOND / 2;
+    const START: u64 = 1_000_000 * SECOND;
 
     /// A leader whose cluster time follows its wall clock as in the library.
     struct Leader {
         now: ClockSample,
-        recorder: SampleFilter,
+        filter: SampleFilter,
         archived: Vec<ClockSample>,
     }
 
@@ -265,7 +273,7 @@ mod tests {
             let now = ClockSample::in_sync(START);
             Self {
                 now,
-                recorder: SampleFilter::resume(None, now),
+                filter: SampleFilter::resume(None, now),
                 archived: Vec::new(),
             }
         }
@@ -277,7 +285,7 @@ mod tests {
                 let cluster = self.now.cluster + TICK;
                 let cluster = wall.clamp(cluster - TICK / 10, cluster + TICK / 10);
                 self.now = ClockSample { cluster, wall };
-                let samples = self.recorder.observe(self.now);
+                let samples = self.filter.observe(self.now);
                 self.archived.extend(samples.into_iter().flatten());
                 self.now
             };
@@ -285,11 +293,11 @@ mod tests {
         }
 
         fn jump(&mut self, seconds: i64) {
-            self.now.wall = self.now.wall.saturating_add_signed(seconds * STEP as i64);
+            self.now.wall = self.now.wall.saturating_add_signed(seconds * SECOND as i64);
         }
 
         fn find(&self, wall: u64) -> Translation {
-            let latest = self.recorder.latest;
+            let latest = self.filter.latest;
             WallClock::new(self.archived.clone(), latest).find(
                 system_time(wall),
                 START,
@@ -300,7 +308,8 @@ mod tests {
         fn assert_translates(&self, readings: &[ClockSample]) {
             for reading in readings {
                 let found = self.find(reading.wall);
-                let is_close = |time: u64| time.abs_diff(reading.cluster) <= 2 * SETTLED;
+                let is_close =
+                    |time: u64| time.abs_diff(reading.cluster) <= 2 * SYNC_TOLERANCE_NANOS;
                 assert!(
                     matches!(found, Translation::Unique(time) if is_close(time)),
                     "{reading:?}: {found:?}"
@@ -337,7 +346,7 @@ mod tests {
         let after = leader.run(700);
         leader.assert_translates(&before[..19]);
         leader.assert_translates(&after[1..]);
-        assert!(leader.is_ambiguous(START + 40 * STEP));
+        assert!(leader.is_ambiguous(START + 40 * SECOND));
         assert!(leader.archived.len() <= 2 * 62);
         let end = leader.now.wall;
         assert_eq!(leader.find(end), Translation::Unique(end));
@@ -375,7 +384,7 @@ mod tests {
         leader.run(100);
         // After the restart, cluster time resumes from the timestamp of the last entry, which is
         // earlier than the end of the archive.
-        leader.now = ClockSample::in_sync(START + 50 * STEP);
+        leader.now = ClockSample::in_sync(START + 50 * SECOND);
         let after = leader.run(100);
         assert!(
             after[..99]

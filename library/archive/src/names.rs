@@ -15,7 +15,7 @@ use crate::time::calendar;
 /// The directory that contains one record per timeline.
 pub(crate) const TIMELINES_DIR: &str = "histories";
 const INHERITED: &str = "_inherited";
-const TIME: &str = "%FT%H%M%S%.9fZ";
+const TIME_FORMAT: &str = "%FT%H%M%S%.9fZ";
 
 /// The id of a timeline. A timeline contains everything that one cluster has archived. The id is
 /// random, and is displayed as 16 hexadecimal digits.
@@ -91,7 +91,11 @@ impl TimelineId {
 
     /// Returns the directory for the parts of the snapshot whose upload started at `started_at`.
     pub(crate) fn parts_of(self, started_at: u64) -> String {
-        format!("{}/{}", self.parts(), calendar(started_at).format(TIME))
+        format!(
+            "{}/{}",
+            self.parts(),
+            calendar(started_at).format(TIME_FORMAT)
+        )
     }
 }
 
@@ -130,13 +134,13 @@ impl SegmentName {
         if self == Self::BEGIN {
             return format!("{}/begin", timeline.log());
         }
-        let from = calendar(self.from).format(TIME);
+        let from = calendar(self.from).format(TIME_FORMAT);
         format!("{}/{from}_{}", self.dir(timeline), self.number)
     }
 
     pub fn parse(file: &str) -> Option<Self> {
         let (from, number) = file.split_once('_')?;
-        let from = time(from)?;
+        let from = parse_time(from)?;
         let number = number.parse().ok()?;
         Some(Self { number, from })
     }
@@ -149,7 +153,7 @@ impl LogObject {
             return first.path(timeline);
         }
         let dir = timeline.merged();
-        let from = calendar(first.from).format(TIME);
+        let from = calendar(first.from).format(TIME_FORMAT);
         format!("{dir}/{}/{from}_{}_{last}", first.hour(), first.number)
     }
 
@@ -186,7 +190,7 @@ impl From<SegmentName> for LogObject {
 impl SnapshotName {
     pub fn path(self, timeline: TimelineId) -> String {
         let dir = timeline.snapshots();
-        let time = calendar(self.time).format(TIME);
+        let time = calendar(self.time).format(TIME_FORMAT);
         let suffix = if self.is_inherited { INHERITED } else { "" };
         format!("{dir}/{time}_{}_{}{suffix}", self.segment, self.revision)
     }
@@ -195,7 +199,7 @@ impl SnapshotName {
         let inherited = file.strip_suffix(INHERITED);
         let mut fields = inherited.unwrap_or(file).splitn(3, '_');
         Some(Self {
-            time: time(fields.next()?)?,
+            time: parse_time(fields.next()?)?,
             segment: fields.next()?.parse().ok()?,
             revision: fields.next()?.parse().ok()?,
             is_inherited: inherited.is_some(),
@@ -205,19 +209,20 @@ impl SnapshotName {
 
 impl ClockSample {
     pub fn path(self, timeline: TimelineId) -> String {
-        let [cluster, wall] = [self.cluster, self.wall].map(|nanos| calendar(nanos).format(TIME));
+        let [cluster, wall] =
+            [self.cluster, self.wall].map(|nanos| calendar(nanos).format(TIME_FORMAT));
         format!("{}/{cluster}_{wall}", timeline.clock())
     }
 
     pub fn parse(file: &str) -> Option<Self> {
         let (cluster, wall) = file.split_once('_')?;
-        let cluster = time(cluster)?;
-        let wall = time(wall)?;
+        let cluster = parse_time(cluster)?;
+        let wall = parse_time(wall)?;
         Some(Self { cluster, wall })
     }
 }
 
-fn time(text: &str) -> Option<u64> {
-    let time = NaiveDateTime::parse_from_str(text, TIME).ok()?;
+fn parse_time(text: &str) -> Option<u64> {
+    let time = NaiveDateTime::parse_from_str(text, TIME_FORMAT).ok()?;
     time.and_utc().timestamp_nanos_opt()?.try_into().ok()
 }

@@ -4,12 +4,17 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use chrono::{DateTime, NaiveDateTime};
-
-const HINT: &str = "expected a time such as '2026-12-20 03:12:07' (in UTC), '2026-12-20 05:12:07 \
-    +02:00' or '10m ago'";
 use littleraft::Replica;
 use littleraft::internal::to_unix_nanos;
 use littleraft::raw::RawStateMachine;
+
+pub(crate) const NANOS_PER_SECOND: u64 = 1_000_000_000;
+pub(crate) const NANOS_PER_MINUTE: u64 = 60 * NANOS_PER_SECOND;
+pub(crate) const NANOS_PER_HOUR: u64 = 60 * NANOS_PER_MINUTE;
+pub(crate) const NANOS_PER_DAY: u64 = 24 * NANOS_PER_HOUR;
+
+const HINT: &str = "expected a time such as '2026-12-20 03:12:07' (in UTC), '2026-12-20 05:12:07 \
+    +02:00' or '10m ago'";
 
 /// Returns the cluster time on this replica, in nanoseconds since the Unix epoch.
 pub(crate) fn cluster_time<M: RawStateMachine>(replica: &Replica<M>) -> u64 {
@@ -26,12 +31,12 @@ pub fn parse(text: &str) -> Result<SystemTime, String> {
     let time = match text.strip_suffix("ago") {
         Some(before) => (humantime::parse_duration(before.trim()).ok())
             .and_then(|before| SystemTime::now().checked_sub(before)),
-        None => date(text),
+        None => parse_date(text),
     };
     time.ok_or_else(|| HINT.into())
 }
 
-fn date(text: &str) -> Option<SystemTime> {
+fn parse_date(text: &str) -> Option<SystemTime> {
     let text = text.trim_end_matches("UTC").trim_end_matches('Z').trim();
     let text = text.replacen('T', " ", 1);
     let formats = ["%F %T%.f", "%F %R"];

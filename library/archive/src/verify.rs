@@ -33,7 +33,7 @@ impl Findings {
     }
 
     /// Returns whether a problem prevents a replay from `snapshot` to the end of the timeline.
-    pub fn affect(&self, snapshot: SnapshotName) -> bool {
+    pub fn prevent_replay_from(&self, snapshot: SnapshotName) -> bool {
         self.0.iter().any(|(location, _)| match *location {
             Location::Record => false,
             Location::Snapshot(name) => name == snapshot,
@@ -43,15 +43,19 @@ impl Findings {
 
     /// Returns a segment if it is intact, and records it if it is corrupt. A missing segment may
     /// have been merged since it was listed, so only [`Bucket::find_missing`] reports it.
-    pub fn segment(&mut self, object: LogObject, read: Result<Segment>) -> Result<Option<Segment>> {
+    pub fn check_segment(
+        &mut self,
+        object: LogObject,
+        read: Result<Segment>,
+    ) -> Result<Option<Segment>> {
         match read {
             Err(error) if error.is_missing() => Ok(None),
-            read => self.intact(Location::Segments(object.last), read),
+            read => self.check(Location::Segments(object.last), read),
         }
     }
 
     /// Records corruption, and propagates all other errors.
-    fn intact<T>(&mut self, location: Location, read: Result<T>) -> Result<Option<T>> {
+    fn check<T>(&mut self, location: Location, read: Result<T>) -> Result<Option<T>> {
         match read {
             Err(error @ (ArchiveError::Corrupt { .. } | ArchiveError::Unreadable { .. })) => {
                 self.add(location, error);
@@ -100,9 +104,9 @@ impl Bucket {
     fn verify_timeline(&self, timeline: &Timeline) -> Result<Findings> {
         let id = timeline.id;
         let mut findings = Findings::default();
-        findings.intact(Location::Record, self.read::<Timeline>(&timeline.path()))?;
+        findings.check(Location::Record, self.read::<Timeline>(&timeline.path()))?;
         for name in self.snapshots(id)? {
-            findings.intact(Location::Snapshot(name), self.verify_snapshot(id, name))?;
+            findings.check(Location::Snapshot(name), self.verify_snapshot(id, name))?;
         }
         self.verify_log(id, &mut findings)?;
         let newest = self.end(id)?.map_or(SegmentName::BEGIN, |end| end.name);
@@ -123,7 +127,7 @@ impl Bucket {
         let mut fetcher = Fetcher::new(self, timeline, without_duplicates(self.log(timeline)?.0));
         let mut previous: Option<ChainEnd> = None;
         while let Some((object, segment)) = fetcher.next()? {
-            let segment = findings.segment(object, segment)?;
+            let segment = findings.check_segment(object, segment)?;
             if let (Some(previous), Some(segment)) = (&previous, &segment)
                 && previous.next().number == object.first.number
                 && !segment.follows(object.first, previous)
@@ -173,7 +177,7 @@ impl Bucket {
         for snapshot in snapshots {
             let location = Location::Snapshot(*snapshot);
             let manifest = self.read::<Manifest>(&snapshot.path(timeline));
-            if let Some(manifest) = findings.intact(location, manifest)?
+            if let Some(manifest) = findings.check(location, manifest)?
                 && let Some(part) = manifest
                     .part_names(timeline)
                     .find(|name| !parts.contains(name))

@@ -1,4 +1,6 @@
 //! Determines whether a timeline contains a recovery target, and how it relates to other timelines.
+//!
+//! Times of type `u64` are cluster times, in nanoseconds since the Unix epoch.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,12 +10,11 @@ use crate::clock::{Translation, WallClock};
 use crate::error::{ArchiveError, Result};
 use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::segment::ChainEnd;
-use crate::time::{nanos, system_time};
+use crate::time::{NANOS_PER_HOUR, nanos, system_time};
 use crate::timeline::Timeline;
 
 /// The longest wait for the next segment of an idle cluster.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
-const HOUR: u64 = 3_600_000_000_000;
 
 /// A timeline that has at least one segment.
 #[derive(Clone)]
@@ -26,7 +27,7 @@ pub(super) struct Candidate {
 }
 
 /// The start of a replay.
-pub(super) struct Choice {
+pub(super) struct ReplayStart {
     pub from: Candidate,
     pub snapshot: SnapshotName,
     /// The timeline whose starting point was requested.
@@ -37,7 +38,7 @@ pub(super) struct Choice {
 
 impl Candidate {
     /// Returns whether this timeline covers the target. Gaps are detected only during the replay.
-    pub fn has<M>(&self, target: &RecoveryTarget<M>, all: &[Self], now: SystemTime) -> bool {
+    pub fn covers<M>(&self, target: &RecoveryTarget<M>, all: &[Self], now: SystemTime) -> bool {
         let Some(first) = self.snapshots.first() else {
             return false;
         };
@@ -64,13 +65,13 @@ impl Candidate {
         }
     }
 
-    /// Returns the start of the replay for a target that this timeline [covers](Self::has).
-    pub fn start<M>(
+    /// Returns the start of the replay for a target that this timeline [covers](Self::covers).
+    pub fn replay_start<M>(
         &self,
         target: &RecoveryTarget<M>,
         since: Option<SystemTime>,
         bucket: &Bucket,
-    ) -> Result<Choice> {
+    ) -> Result<ReplayStart> {
         let time = match self.translate(target) {
             Translation::Outside => None,
             Translation::Unique(time) => Some(time),
@@ -86,7 +87,7 @@ impl Candidate {
             _ => Some(self.newest_snapshot(since)),
         };
         let missing = || ArchiveError::TargetNotFound("no snapshot precedes it".into());
-        Ok(Choice {
+        Ok(ReplayStart {
             from: self.clone(),
             snapshot: snapshot.ok_or_else(missing)?,
             started_timeline: None,
@@ -114,7 +115,8 @@ impl Candidate {
         let delay = bucket.merge_policy.window + 2 * self.end.idle_interval;
         let soon = time..=time.saturating_add(delay);
         let mut ends = vec![self.end.until];
-        for from in (time..soon.end().saturating_add(HOUR)).step_by(HOUR as usize) {
+        for hour in time / NANOS_PER_HOUR..=*soon.end() / NANOS_PER_HOUR {
+            let from = hour * NANOS_PER_HOUR;
             let objects = bucket.log_of_hour(self.id, &SegmentName { number: 0, from }.hour())?;
             ends.extend(objects.iter().map(|object| object.first.from));
         }
@@ -142,7 +144,7 @@ impl Candidate {
     }
 
     /// Returns the wall-clock time at which the last segment ends.
-    pub fn ended(&self) -> SystemTime {
+    pub fn end_time(&self) -> SystemTime {
         self.clock.at(self.end.until)
     }
 
@@ -162,20 +164,20 @@ impl Candidate {
     pub fn was_restored_after(&self, other: &Self, now: SystemTime) -> bool {
         let timeline = &self.end.timeline;
         timeline.origin.is_some()
-            && system_time(timeline.opened) >= other.ended()
+            && system_time(timeline.opened) >= other.end_time()
             && other.overdue_at() <= now
     }
 
     /// Returns the time by which a running cluster adds another segment, even if it is idle.
     pub fn overdue_at(&self) -> SystemTime {
-        self.ended() + 2 * Duration::from_nanos(self.end.idle_interval)
+        self.end_time() + 2 * Duration::from_nanos(self.end.idle_interval)
     }
 
     /// Returns whether a segment that covers a recent target time is expected soon. Until that
     /// segment exists, an idle cluster cannot be distinguished from a cluster that is failing to
     /// archive its writes.
     pub fn will_reach<M>(&self, target: &RecoveryTarget<M>, now: SystemTime) -> bool {
-        matches!(*target, RecoveryTarget::At(time) if self.ended() < time && time <= now)
+        matches!(*target, RecoveryTarget::At(time) if self.end_time() < time && time <= now)
             && (now..now + WAIT_MAX).contains(&self.overdue_at())
     }
 }

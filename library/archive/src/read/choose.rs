@@ -5,7 +5,7 @@
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use super::candidate::{Candidate, Choice, WAIT_MAX};
+use super::candidate::{Candidate, ReplayStart, WAIT_MAX};
 use super::target::RecoveryTarget;
 use crate::archive::Archive;
 use crate::clock::WallClock;
@@ -27,7 +27,7 @@ impl Archive {
         Ok(self.choose(&RecoveryTarget::<()>::Newest)?.from.clock)
     }
 
-    pub(super) fn choose<M>(&self, target: &RecoveryTarget<M>) -> Result<Choice> {
+    pub(super) fn choose<M>(&self, target: &RecoveryTarget<M>) -> Result<ReplayStart> {
         let timelines = self.bucket.timelines()?;
         if let RecoveryTarget::BeginOf(id) = *target {
             return self.origin(find(&timelines, id)?);
@@ -38,7 +38,7 @@ impl Archive {
             let now = (self.wall)();
             let all = self.candidates(&timelines)?;
             match self.matching(&all, target, now)[..] {
-                [candidate] => return candidate.start(target, self.since, &self.bucket),
+                [candidate] => return candidate.replay_start(target, self.since, &self.bucket),
                 [] if all
                     .iter()
                     .any(|candidate| candidate.will_reach(target, now)) => {}
@@ -61,7 +61,7 @@ impl Archive {
     ) -> Vec<&'a Candidate> {
         let containing = Vec::from_iter(
             all.iter()
-                .filter(|candidate| candidate.has(target, all, now)),
+                .filter(|candidate| candidate.covers(target, all, now)),
         );
         let [chosen] = containing[..] else {
             return containing;
@@ -84,10 +84,10 @@ impl Archive {
     ) -> bool {
         let is_restorable = !other.snapshots.is_empty();
         match *target {
-            RecoveryTarget::Newest => !is_restorable && other.ended() > chosen.ended(),
+            RecoveryTarget::Newest => !is_restorable && other.end_time() > chosen.end_time(),
             _ if !is_restorable => false,
             RecoveryTarget::At(time) => {
-                other.ended() < time && !chosen.was_restored_after(other, now)
+                other.end_time() < time && !chosen.was_restored_after(other, now)
             }
             RecoveryTarget::ClusterTime(time) => {
                 other.end.until < nanos(time) && !chosen.was_restored_after(other, now)
@@ -96,7 +96,7 @@ impl Archive {
         }
     }
 
-    fn origin(&self, started_timeline: &Timeline) -> Result<Choice> {
+    fn origin(&self, started_timeline: &Timeline) -> Result<ReplayStart> {
         let origin = started_timeline
             .origin
             .as_ref()
@@ -113,7 +113,7 @@ impl Archive {
             .snapshots
             .iter()
             .rfind(|name| **name <= origin.snapshot);
-        Ok(Choice {
+        Ok(ReplayStart {
             snapshot: *snapshot.ok_or_else(deleted)?,
             from,
             started_timeline: Some(started_timeline.clone()),

@@ -41,7 +41,7 @@ impl Archive {
                 entries.push(ArchivedEntry {
                     timeline: timeline.id,
                     position: found.end.last.0,
-                    time: found.ended(),
+                    time: found.end_time(),
                 });
             }
         }

@@ -6,7 +6,7 @@ use std::io;
 use littleraft::raw::{Entry, RawStateMachine};
 use littleraft_tools::replay::Replay;
 
-use super::candidate::{Candidate, Choice};
+use super::candidate::{Candidate, ReplayStart};
 use super::past::PastState;
 use super::target::RecoveryTarget;
 use crate::archive::Archive;
@@ -14,11 +14,11 @@ use crate::chain::Chain;
 use crate::error::{ArchiveError, Result};
 use crate::names::{SegmentName, TimelineId};
 use crate::segment::{ChainEnd, Segment};
-use crate::time::system_time;
+use crate::time::{NANOS_PER_SECOND, system_time};
 
-/// How far a replay reads past its target time, in nanoseconds. This margin is needed because an
-/// entry that is committed long after its timestamp appears in a later segment.
-const UNCOMMITTED_MAX: u64 = 10_000_000_000;
+/// How far a replay reads past its target time. This margin is needed because an entry that
+/// is committed long after its timestamp appears in a later segment.
+const COMMIT_DELAY_MAX_NANOS: u64 = 10 * NANOS_PER_SECOND;
 
 /// The point at which a replay ends.
 enum Goal<M> {
@@ -57,7 +57,7 @@ impl Archive {
         new: &mut dyn FnMut() -> io::Result<M>,
         target: RecoveryTarget<M>,
     ) -> Result<PastState<M>> {
-        let Choice {
+        let ReplayStart {
             from,
             snapshot,
             started_timeline,
@@ -75,7 +75,7 @@ impl Archive {
         let mut pass = |goal: &Goal<M>| -> Result<_> {
             let (mut replay, first, snapshot) = self.load_intact(new, &from, snapshot)?;
             let segments = Chain::new(&self.bucket, from.id, first);
-            let until = follow(&mut replay, segments, goal, &from)?;
+            let until = apply_segments(&mut replay, segments, goal, &from)?;
             Ok((replay, snapshot, until))
         };
         let (mut replay, mut snapshot, until) = pass(&goal)?;
@@ -113,7 +113,7 @@ impl Archive {
 }
 
 /// Applies segments up to the goal, and returns the time at which the last of them ends.
-fn follow<M: RawStateMachine>(
+fn apply_segments<M: RawStateMachine>(
     replay: &mut Replay<M>,
     mut segments: Chain<'_>,
     goal: &Goal<M>,
@@ -131,7 +131,7 @@ fn follow<M: RawStateMachine>(
                 return Ok(until);
             }
             Ok(None) => {
-                let cause = gap(timeline, segments.expected);
+                let cause = gap_error(timeline, segments.expected);
                 return Err(goal.interrupted_by(cause, replay, timeline.id, until));
             }
             Err(cause @ ArchiveError::Corrupt { .. }) => {
@@ -158,7 +158,7 @@ fn follow<M: RawStateMachine>(
     }
 }
 
-fn gap(timeline: &Candidate, missing: SegmentName) -> ArchiveError {
+fn gap_error(timeline: &Candidate, missing: SegmentName) -> ArchiveError {
     let next = timeline
         .snapshots
         .iter()
@@ -207,7 +207,7 @@ impl<M: RawStateMachine> Goal<M> {
 
     fn is_within(&self, end: &ChainEnd, replay: &Replay<M>) -> bool {
         match *self {
-            Self::Time(time) => end.until >= time.saturating_add(UNCOMMITTED_MAX),
+            Self::Time(time) => end.until >= time.saturating_add(COMMIT_DELAY_MAX_NANOS),
             _ => self.is_met_by(replay),
         }
     }

@@ -129,7 +129,7 @@ fn former_leader_archives_its_last_write_when_it_stops() {
 }
 
 #[test]
-fn new_leader_without_a_quorum_continues_the_history_when_it_stops() {
+fn new_leader_without_a_quorum_continues_the_timeline_when_it_stops() {
     let (store, archive) = archive();
     let [leader, follower] = leader_and_follower();
     let first = archive.write(&leader, LAZY).expect("start");

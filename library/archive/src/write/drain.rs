@@ -20,13 +20,13 @@ impl<M: RawStateMachine> Job<M> {
     /// Retries until the applied entries are archived or the task is canceled.
     pub(super) fn drain(&self) {
         let applied = self.replica.status().applied;
-        while !self.progress.has(0, applied)
+        while !self.progress.covers(0, applied)
             && !self.bucket.cancel.is_cancelled()
             && self.replica.status().stopped.is_none()
         {
             match self.try_drain(applied) {
                 Ok(()) => return,
-                Err(error) => self.progress.failed(&error),
+                Err(error) => self.progress.record_error(&error),
             }
             thread::park_timeout(self.interval().min(RETRY_INTERVAL));
         }

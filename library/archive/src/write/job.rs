@@ -79,7 +79,7 @@ impl<M: RawStateMachine> Job<M> {
     }
 
     pub fn is_writing(&self) -> bool {
-        self.is_running() && leads(&self.replica)
+        self.is_running() && is_leader(&self.replica)
     }
 
     pub fn lag_multiple(&self, count: u32) -> Duration {
@@ -94,7 +94,7 @@ impl<M: RawStateMachine> Job<M> {
 }
 
 /// Returns whether the replica is responsible for writing the archive.
-pub(super) fn leads<M: RawStateMachine>(replica: &Replica<M>) -> bool {
+pub(super) fn is_leader<M: RawStateMachine>(replica: &Replica<M>) -> bool {
     let status = replica.status();
     status.state == State::Leader && status.stopped.is_none()
 }

@@ -13,7 +13,7 @@ use crate::time::duration_nanos;
 use crate::verify::Findings;
 
 /// The interval between two rounds, as a multiple of `max_lag`. It is at most one merge window.
-const INTERVAL: u32 = 300;
+const INTERVAL_FACTOR: u32 = 300;
 
 #[derive(Default)]
 pub(super) struct Maintenance {
@@ -29,7 +29,7 @@ impl Maintenance {
         end: &ChainEnd,
     ) -> Result<Option<Findings>> {
         let policy = job.bucket.merge_policy;
-        let interval = duration_nanos(job.lag_multiple(INTERVAL)).clamp(1, policy.window);
+        let interval = duration_nanos(job.lag_multiple(INTERVAL_FACTOR)).clamp(1, policy.window);
         let current = end.name.from.saturating_sub(policy.delay) / interval;
         if let Some((started, task)) = &mut self.latest {
             if !task.is_finished() {
@@ -54,11 +54,11 @@ fn run(bucket: &Bucket, end: &ChainEnd, progress: &Progress) -> Option<Findings>
     let timeline = end.timeline.id;
     let mut findings = Findings::default();
     match merge(bucket, timeline, end.name, &mut findings) {
-        Ok(()) => progress.finished(Work::Merging, None),
+        Ok(()) => progress.record_result(Work::Merging, None),
         Err(ArchiveError::Interrupted(_)) => {}
         Err(error) => {
             tracing::warn!("cannot compact the archive, retrying later: {error}");
-            progress.finished(Work::Merging, Some(&error));
+            progress.record_result(Work::Merging, Some(&error));
         }
     }
     match bucket.find_missing(timeline, end.name, &mut findings) {

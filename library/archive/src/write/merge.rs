@@ -59,7 +59,7 @@ impl Merger<'_> {
         let mut batch = Vec::<Segment>::new();
         let mut bytes = 0;
         while let Some((object, segment)) = fetcher.next()? {
-            let Some(segment) = self.findings.segment(object, segment)? else {
+            let Some(segment) = self.findings.check_segment(object, segment)? else {
                 continue;
             };
             // A gap marker stays separate, because readers stop before it.
@@ -124,6 +124,6 @@ impl Merger<'_> {
 
     fn read(&mut self, object: LogObject) -> Result<Option<Segment>> {
         let segment = self.bucket.read(&object.path(self.timeline));
-        self.findings.segment(object, segment)
+        self.findings.check_segment(object, segment)
     }
 }

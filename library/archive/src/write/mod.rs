@@ -25,7 +25,7 @@ use littleraft::raw::RawStateMachine;
 use tokio_util::sync::CancellationToken;
 
 pub use self::job::Settings;
-use self::job::{Job, POLL_INTERVAL, leads};
+use self::job::{Job, POLL_INTERVAL, is_leader};
 use self::monitor::Monitor;
 use self::status::Progress;
 pub use self::status::Status;
@@ -139,9 +139,9 @@ impl<M: RawStateMachine> Archiver<M> {
         let now = cluster_time(&self.replica);
         let started_at = Instant::now();
         let applied = self.replica.status().applied;
-        self.progress.want(now);
-        while !self.progress.has(now, applied) {
-            if started_at.elapsed() >= timeout || !leads(&self.replica) {
+        self.progress.request_flush(now);
+        while !self.progress.covers(now, applied) {
+            if started_at.elapsed() >= timeout || !is_leader(&self.replica) {
                 return false;
             }
             self.progress.wake_up();
@@ -158,7 +158,7 @@ impl<M: RawStateMachine> Archiver<M> {
         if self.stopping.is_cancelled() {
             return;
         }
-        let was_leader = leads(&self.replica);
+        let was_leader = is_leader(&self.replica);
         let applied = self.replica.status().applied;
         self.flush(FLUSH_TIMEOUT);
         self.stopping.cancel();
@@ -167,7 +167,7 @@ impl<M: RawStateMachine> Archiver<M> {
         while !self.task.is_finished() && started_at.elapsed() < self.drain_timeout {
             thread::sleep(POLL_INTERVAL / 5);
         }
-        if !self.task.is_finished() || (was_leader && !self.progress.has(0, applied)) {
+        if !self.task.is_finished() || (was_leader && !self.progress.covers(0, applied)) {
             let error = self.progress.status().error;
             let reason = error.map_or_else(String::new, |message| format!(": {message}"));
             tracing::warn!("stopping before the last writes are archived{reason}");
@@ -181,7 +181,7 @@ impl<M: RawStateMachine> Job<M> {
         let mut has_led = false;
         while self.is_running() {
             self.follow();
-            if leads(&self.replica) {
+            if is_leader(&self.replica) {
                 has_led = true;
                 self.lead();
             }
@@ -200,7 +200,7 @@ impl<M: RawStateMachine> Job<M> {
         // archiving when this replica becomes the leader.
         let _monitor = Monitor::start(self)
             .inspect_err(|error| tracing::warn!("cannot monitor the archive: {error}"));
-        while self.is_running() && !leads(&self.replica) {
+        while self.is_running() && !is_leader(&self.replica) {
             thread::park_timeout(POLL_INTERVAL);
         }
     }
@@ -216,11 +216,13 @@ impl<M: RawStateMachine> Job<M> {
         let mut backoff = Backoff::new(unit / 2, unit * 5);
         while self.is_writing() {
             self.progress.set_leading(cluster_time(&self.replica));
-            let wanted = self.progress.wanted();
+            let flush_time = self.progress.flush_time();
             if let Err(error) = self.write(&mut writer, &mut backoff) {
-                self.progress.failed(&error);
+                self.progress.record_error(&error);
                 // Each flush interrupts the backoff once.
-                self.sleep(backoff.advance(), || self.progress.wanted() != wanted);
+                self.sleep(backoff.advance(), || {
+                    self.progress.flush_time() != flush_time
+                });
             }
         }
         // If there is no new leader, no other replica will archive the last writes, so try to
@@ -230,7 +232,7 @@ impl<M: RawStateMachine> Job<M> {
             && (status.leader.is_none() || self.stopping.is_cancelled())
             && let Some(Err(error)) = writer.as_mut().map(Writer::drain)
         {
-            self.progress.failed(&error);
+            self.progress.record_error(&error);
             if self.is_running() && !matches!(error, ArchiveError::Interrupted(_)) {
                 tracing::warn!("the last writes of this leader were not archived: {error}");
             }

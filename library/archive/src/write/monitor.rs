@@ -16,7 +16,7 @@ use super::job::Job;
 use super::status::{LAG_TOLERANCE, Progress, WARNING_INTERVAL};
 use super::task::Task;
 use crate::bucket::Bucket;
-use crate::catalog::parsed;
+use crate::catalog::parse_names;
 use crate::error::Result;
 use crate::names::{SegmentName, TimelineId};
 use crate::segment::ChainEnd;
@@ -62,7 +62,7 @@ impl<M: RawStateMachine> Monitor<M> {
     }
 
     fn run(mut self) {
-        let mut warned = None::<Instant>;
+        let mut warned_at = None::<Instant>;
         let mut first_missed = None;
         loop {
             let applied = self.replica.status().applied;
@@ -71,9 +71,9 @@ impl<M: RawStateMachine> Monitor<M> {
                 return;
             }
             let Err(reason) = self.check(applied) else {
-                self.progress.observed(None);
+                self.progress.record_lag(None);
                 first_missed = None;
-                if warned.take().is_some() {
+                if warned_at.take().is_some() {
                     tracing::info!("the archive is up to date again");
                 }
                 continue;
@@ -84,13 +84,13 @@ impl<M: RawStateMachine> Monitor<M> {
             let until = self.known.as_ref().map(|(_, end)| end.restorable_until());
             let since = until.filter(|nanos| *nanos > 0);
             let since = since.unwrap_or(*first_missed.get_or_insert(time));
-            if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
                 let url = &self.bucket.url;
                 let since = Utc(system_time(since));
                 tracing::warn!("the archive {url} may be missing writes since {since}: {reason}");
-                warned = Some(Instant::now());
+                warned_at = Some(Instant::now());
             }
-            self.progress.observed(Some((since, reason)));
+            self.progress.record_lag(Some((since, reason)));
         }
     }
 
@@ -110,7 +110,7 @@ impl<M: RawStateMachine> Monitor<M> {
             |error| format!("this member would be unable to write the archive as leader: {error}");
         let advanced = self.advance(index);
         let is_due = self.searched.as_ref().is_none_or(|(at, delay, error)| {
-            let is_failing = error.is_some() || !self.has(index);
+            let is_failing = error.is_some() || !self.is_archived(index);
             at.elapsed() >= if is_failing { *delay } else { IDLE_INTERVAL }
         });
         if is_due {
@@ -120,7 +120,7 @@ impl<M: RawStateMachine> Monitor<M> {
         if let Some((_, _, Some(error))) = &self.searched {
             return Err(error.clone());
         }
-        if self.has(index) {
+        if self.is_archived(index) {
             self.backoff.reset();
             return Ok(());
         }
@@ -134,7 +134,7 @@ impl<M: RawStateMachine> Monitor<M> {
         })
     }
 
-    fn has(&self, index: u64) -> bool {
+    fn is_archived(&self, index: u64) -> bool {
         index <= self.known.as_ref().map_or(0, |(_, end)| end.last.0.index)
     }
 
@@ -147,7 +147,7 @@ impl<M: RawStateMachine> Monitor<M> {
         {
             let dir = end.next().dir(*timeline);
             let next = end.next().path(*timeline);
-            let later = parsed(&self.bucket.list_after(&dir, &next)?, SegmentName::parse);
+            let later = parse_names(&self.bucket.list_after(&dir, &next)?, SegmentName::parse);
             let newest = later.into_iter().fold(end.next(), SegmentName::max);
             *end = self.bucket.end_of(*timeline, newest)?;
         }

@@ -14,18 +14,18 @@ use crate::snapshot::Manifest;
 use crate::time::{cluster_time, duration_nanos, nanos};
 use crate::timeline::Timeline;
 
-/// The idle interval is `IDLE` times `max_lag`, capped at `IDLE_MAX`. It is never shorter than
-/// `max_lag`.
-const IDLE: u32 = 10;
-const IDLE_MAX: Duration = Duration::from_secs(10);
+/// The idle interval, as a multiple of `max_lag`.
+const IDLE_INTERVAL_FACTOR: u32 = 10;
+/// The limit of the idle interval, unless `max_lag` is longer.
+const IDLE_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
 impl<M: RawStateMachine> Job<M> {
     /// Returns the interval at which an idle cluster writes an empty segment. The empty segment
     /// records that the cluster is running and that nothing has changed. A restore to a recent time
     /// may therefore have to wait for the next empty segment.
     pub(super) fn idle_interval(&self) -> Duration {
-        self.lag_multiple(IDLE)
-            .min(IDLE_MAX)
+        self.lag_multiple(IDLE_INTERVAL_FACTOR)
+            .min(IDLE_INTERVAL_MAX)
             .max(self.settings.max_lag)
     }
 

@@ -20,11 +20,11 @@ use crate::verify::Findings;
 
 /// The initial and maximum backoff after a failed snapshot, as multiples of `max_lag`. Each failure
 /// doubles the backoff.
-const RETRY: u32 = 10;
-const RETRY_MAX: u32 = 300;
+const BACKOFF_MIN_FACTOR: u32 = 10;
+const BACKOFF_MAX_FACTOR: u32 = 300;
 /// The number of snapshot intervals after which even an unchanged state is archived again, because
 /// older objects can expire only once a newer snapshot exists.
-const UNCHANGED_MAX: u32 = 24;
+const UNCHANGED_INTERVALS_MAX: u32 = 24;
 
 #[derive(Default)]
 pub(super) struct Snapshots {
@@ -65,30 +65,37 @@ impl Snapshots {
     ) {
         let is_due = self.is_due(job);
         let next = match &mut self.next {
-            Next::NotStarted if is_due => job.upload(timeline, end.next()),
+            Next::NotStarted if is_due => job.start_upload(timeline, end.next()),
             Next::Uploading(task) => match task.result() {
                 Some(manifest) => {
-                    manifest.and_then(|done| job.uploaded(done).map_err(io::Error::other))
+                    manifest.and_then(|done| job.finish_upload(done).map_err(io::Error::other))
                 }
                 None => return,
             },
             _ => return,
         };
         self.next = next.unwrap_or_else(|error| {
-            let backoff = self.failed.map_or(job.lag_multiple(RETRY), |(_, backoff)| {
-                backoff.saturating_mul(2)
-            });
-            self.failed = Some((Instant::now(), backoff.min(job.lag_multiple(RETRY_MAX))));
+            let backoff = self
+                .failed
+                .map_or(job.lag_multiple(BACKOFF_MIN_FACTOR), |(_, backoff)| {
+                    backoff.saturating_mul(2)
+                });
+            self.failed = Some((
+                Instant::now(),
+                backoff.min(job.lag_multiple(BACKOFF_MAX_FACTOR)),
+            ));
             tracing::warn!("cannot archive a snapshot, retrying: {error}");
-            job.progress.failed(&error);
-            job.progress.finished(Work::Snapshot, Some(&error));
+            job.progress.record_error(&error);
+            job.progress.record_result(Work::Snapshot, Some(&error));
             Next::NotStarted
         });
     }
 
     /// Schedules a snapshot if the newest state can no longer be restored from the newest snapshot.
     pub fn replace_if_affected(&mut self, findings: &Findings) {
-        self.unusable = self.newest.filter(|newest| findings.affect(*newest));
+        self.unusable = self
+            .newest
+            .filter(|newest| findings.prevent_replay_from(*newest));
     }
 
     fn is_due<M: RawStateMachine>(&self, job: &Job<M>) -> bool {
@@ -99,7 +106,7 @@ impl Snapshots {
             let mut interval = job.settings.snapshot_interval;
             if self.published == Some((newest, job.replica.status().applied)) {
                 interval = (job.settings.retention)
-                    .clamp(interval, interval.saturating_mul(UNCHANGED_MAX));
+                    .clamp(interval, interval.saturating_mul(UNCHANGED_INTERVALS_MAX));
             }
             cluster_time(&job.replica).saturating_sub(newest.time) >= duration_nanos(interval)
         });
@@ -124,7 +131,7 @@ impl Snapshots {
             name.time = name.time.max(end.last.1);
             // If the object already exists, an earlier attempt has succeeded.
             job.bucket.create(&name.path(timeline), &manifest)?;
-            job.progress.finished(Work::Snapshot, None);
+            job.progress.record_result(Work::Snapshot, None);
             self.published = Some((name, manifest.position.index));
             self.newest = Some(name);
             self.next = Next::NotStarted;
@@ -148,16 +155,16 @@ impl Snapshots {
         let progress = job.progress.clone();
         let prune = move |bucket| match prune(&bucket, &timeline, newest, retention) {
             Ok(()) => {
-                progress.checked(Check::Pruning, None);
-                progress.finished(Work::Pruning, None);
+                progress.record_check(Check::Pruning, None);
+                progress.record_result(Work::Pruning, None);
             }
             Err(ArchiveError::Interrupted(_)) => {}
             // Missing objects are left to the periodic check, which tolerates concurrent pruning.
             Err(error @ ArchiveError::Corrupt { .. }) if !error.is_missing() => {
-                progress.checked(Check::Pruning, Some(error.to_string()));
+                progress.record_check(Check::Pruning, Some(error.to_string()));
             }
             Err(error) => {
-                progress.finished(Work::Pruning, Some(&error));
+                progress.record_result(Work::Pruning, Some(&error));
                 tracing::warn!(
                     "cannot delete expired objects from the archive, retrying after the next \
                      snapshot: {error}"
@@ -172,7 +179,7 @@ impl Snapshots {
 impl<M: RawStateMachine> Job<M> {
     /// Starts uploading a snapshot. `first` is the first segment to replay after loading that
     /// snapshot.
-    fn upload(&self, timeline: TimelineId, first: SegmentName) -> io::Result<Next> {
+    fn start_upload(&self, timeline: TimelineId, first: SegmentName) -> io::Result<Next> {
         let exported = self.bucket.wait(self.replica.export_snapshot());
         let snapshot = exported
             .map_err(io::Error::other)?
@@ -194,7 +201,7 @@ impl<M: RawStateMachine> Job<M> {
     /// Assigns a name to an uploaded snapshot. The name contains the current time rather than the
     /// start of the upload, because the snapshot may contain changes that were applied during the
     /// upload.
-    fn uploaded(&self, manifest: Manifest) -> Result<Next> {
+    fn finish_upload(&self, manifest: Manifest) -> Result<Next> {
         let name = SnapshotName {
             revision: self.read_revision()?,
             time: cluster_time(&self.replica),

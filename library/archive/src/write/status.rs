@@ -99,7 +99,7 @@ struct ProgressState {
     /// The newest restorable index.
     restorable_index: u64,
     /// The time that a flush is waiting for.
-    wanted: u64,
+    flush_time: u64,
     /// Whether a flush has requested another step of the writer.
     is_woken: bool,
     /// On a follower, the time since which applied entries have been missing from the archive.
@@ -143,7 +143,7 @@ impl Progress {
     }
 
     /// Records a follower's observation: the time since which the archive lags, and the reason.
-    pub fn observed(&self, lag: Option<(u64, String)>) {
+    pub fn record_lag(&self, lag: Option<(u64, String)>) {
         let mut state = self.state();
         (state.missing_since, state.error) = lag.unzip();
     }
@@ -159,7 +159,7 @@ impl Progress {
     }
 
     /// Records the end of the chain, and the time of the newest snapshot.
-    pub fn archived(&self, end: &ChainEnd, snapshot: u64) {
+    pub fn record_archived(&self, end: &ChainEnd, snapshot: u64) {
         let mut state = self.state();
         state.restorable_time = end.until;
         state.restorable_index = end.last.0.index;
@@ -176,31 +176,31 @@ impl Progress {
         state.complete_until = state.complete_until.max(now);
     }
 
-    pub fn failed(&self, error: &dyn std::error::Error) {
+    pub fn record_error(&self, error: &dyn std::error::Error) {
         tracing::debug!("archiving failed, retrying: {error}");
         self.state().error = Some(error.to_string());
     }
 
     /// Records the result of a check, and logs the problem that it has found, if any.
-    pub fn checked(&self, check: Check, problem: Option<String>) {
+    pub fn record_check(&self, check: Check, problem: Option<String>) {
         if let Some(problem) = &problem {
             tracing::warn!("the archive is corrupt: {problem}; run `archive verify` for details");
         }
         self.state().corruption[check as usize] = problem;
     }
 
-    pub fn finished(&self, work: Work, error: Option<&dyn std::error::Error>) {
+    pub fn record_result(&self, work: Work, error: Option<&dyn std::error::Error>) {
         let failures = &mut self.state().failures[work as usize];
         let failed = error.map(|error| (failures.0.saturating_add(1), error.to_string()));
         *failures = failed.unwrap_or_default();
     }
 
-    pub fn want(&self, time: u64) {
-        self.state().wanted = time;
+    pub fn request_flush(&self, time: u64) {
+        self.state().flush_time = time;
     }
 
-    pub fn wanted(&self) -> u64 {
-        self.state().wanted
+    pub fn flush_time(&self) -> u64 {
+        self.state().flush_time
     }
 
     pub fn wake_up(&self) {
@@ -213,7 +213,7 @@ impl Progress {
 
     /// Returns whether the archive covers both `time` and `index`. The time alone is not enough,
     /// because cluster time may be behind the archive after a restart.
-    pub fn has(&self, time: u64, index: u64) -> bool {
+    pub fn covers(&self, time: u64, index: u64) -> bool {
         let state = self.state();
         state.restorable_time >= time && state.restorable_index >= index
     }
@@ -221,18 +221,18 @@ impl Progress {
     /// Logs warnings while the archive lags. The writer thread cannot log them, because it may be
     /// blocked on a slow store.
     pub async fn warn(self: Arc<Self>) {
-        let mut warned: Option<Instant> = None;
+        let mut warned_at: Option<Instant> = None;
         loop {
             tokio::time::sleep((self.tolerated_lag / LAG_TOLERANCE).max(Duration::from_millis(10)))
                 .await;
             let status = self.status();
             let Some(since) = status.behind_since.filter(|_| status.is_writer) else {
-                if warned.take().is_some() && status.is_writer {
+                if warned_at.take().is_some() && status.is_writer {
                     tracing::info!("the archive is up to date again");
                 }
                 continue;
             };
-            if warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
                 let slow = "the store is slow, or the first snapshot is still being uploaded";
                 let reason = status.error.as_deref().unwrap_or(slow);
                 tracing::warn!(
@@ -240,7 +240,7 @@ impl Progress {
                      {reason}",
                     Utc(since)
                 );
-                warned = Some(Instant::now());
+                warned_at = Some(Instant::now());
             }
         }
     }

@@ -7,20 +7,19 @@ use crate::chain::Chain;
 use crate::error::{ArchiveError, MISSING, Result};
 use crate::names::{SnapshotName, TimelineId};
 use crate::snapshot::Manifest;
-
-const DAY: u64 = 86_400_000_000_000;
+use crate::time::NANOS_PER_DAY;
 
 /// Thins out the snapshots of the days that ended at least one day before `now`.
 pub(super) fn thin(bucket: &Bucket, timeline: TimelineId, now: u64) -> Result<()> {
     let mut all = bucket.snapshots(timeline)?;
     all.retain(|snapshot| !snapshot.is_inherited);
     let mut old = all.clone();
-    old.retain(|snapshot| snapshot.time / DAY + 1 < now / DAY);
+    old.retain(|snapshot| snapshot.time / NANOS_PER_DAY + 1 < now / NANOS_PER_DAY);
     let runs = runs(bucket.log(timeline)?.0);
     // The first snapshot after a gap is kept, because no replay crosses a gap.
     let group = |snapshot: &SnapshotName| {
         let run = runs.partition_point(|run| run[0].first.number <= snapshot.segment);
-        (snapshot.time / DAY, run)
+        (snapshot.time / NANOS_PER_DAY, run)
     };
     // If the response to a manifest write is lost, the retry may use a later time in the name. The
     // two manifests have the same first segment, and deleting one would delete their shared parts.
@@ -69,9 +68,9 @@ fn delete_reachable(
 /// leader that is pruning could each delete the snapshot that the other one keeps.
 pub(super) fn newest_stable(snapshots: &[SnapshotName], now: u64) -> Option<SnapshotName> {
     let newest = *snapshots.last()?;
-    if now.saturating_sub(newest.time) < DAY / 2 {
+    if now.saturating_sub(newest.time) < NANOS_PER_DAY / 2 {
         return Some(newest);
     }
     let mut snapshots = snapshots.iter().copied();
-    snapshots.find(|snapshot| snapshot.time / DAY == newest.time / DAY)
+    snapshots.find(|snapshot| snapshot.time / NANOS_PER_DAY == newest.time / NANOS_PER_DAY)
 }

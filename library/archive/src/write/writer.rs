@@ -18,7 +18,7 @@ use super::maintenance::Maintenance;
 use super::snapshots::Snapshots;
 use super::status::Check;
 use crate::clock::{ClockSample, SampleFilter};
-use crate::error::{ArchiveError, Result};
+use crate::error::{ArchiveError, MISSING, Result};
 use crate::segment::{ChainEnd, Segment};
 use crate::time::{Utc, cluster_time, duration_nanos, system_time};
 use crate::timeline::Timeline;
@@ -27,7 +27,7 @@ use crate::timeline::Timeline;
 const SEGMENT_BYTES_MAX: usize = 4 << 20;
 /// The interval at which a writer checks that its timeline still exists, as a multiple of
 /// `max_lag`.
-const CHECK: u32 = 10;
+const CHECK_INTERVAL_FACTOR: u32 = 10;
 
 pub(super) struct Writer<'a, M: RawStateMachine> {
     job: &'a Job<M>,
@@ -36,7 +36,7 @@ pub(super) struct Writer<'a, M: RawStateMachine> {
     snapshots: Snapshots,
     maintenance: Maintenance,
     clock: SampleFilter,
-    checked: Instant,
+    checked_at: Instant,
 }
 
 impl<'a, M: RawStateMachine> Writer<'a, M> {
@@ -85,7 +85,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
             snapshots,
             maintenance,
             clock,
-            checked: Instant::now(),
+            checked_at: Instant::now(),
         };
         writer.publish_progress();
         Ok(writer)
@@ -99,7 +99,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         self.record_clock()?;
         self.snapshots.prune(job, &self.timeline)?;
         if let Some(findings) = self.maintenance.advance(job, &self.end)? {
-            job.progress.checked(Check::Periodic, findings.first());
+            job.progress.record_check(Check::Periodic, findings.first());
             self.snapshots.replace_if_affected(&findings);
         }
         self.snapshots.advance(job, self.timeline.id, &self.end);
@@ -123,20 +123,20 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
 
     fn publish_progress(&self) {
         if let Some(snapshot) = self.snapshots.newest {
-            self.job.progress.archived(&self.end, snapshot.time);
+            self.job.progress.record_archived(&self.end, snapshot.time);
         }
     }
 
     fn is_segment_due(&self, now: u64) -> bool {
         self.job.replica.status().applied > self.end.last.0.index
             || now.saturating_sub(self.end.until) >= duration_nanos(self.job.idle_interval())
-            || self.job.progress.wanted() > self.end.until
+            || self.job.progress.flush_time() > self.end.until
             || self.snapshots.awaits_chain()
     }
 
     /// Writes the next segment. Returns whether the chain has caught up.
     fn append(&mut self) -> Result<bool> {
-        self.check()?;
+        self.check_timeline_exists()?;
         // After the barrier, this replica has applied everything that was acknowledged before
         // `now`.
         let now = cluster_time(&self.job.replica);
@@ -213,8 +213,8 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
 
     /// Checks that the timeline still exists. An emptied or recreated bucket would accept further
     /// segments, but nothing could be restored from them.
-    fn check(&mut self) -> Result<()> {
-        if self.checked.elapsed() < self.job.lag_multiple(CHECK) {
+    fn check_timeline_exists(&mut self) -> Result<()> {
+        if self.checked_at.elapsed() < self.job.lag_multiple(CHECK_INTERVAL_FACTOR) {
             return Ok(());
         }
         let snapshot = self
@@ -225,10 +225,10 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
             if self.job.bucket.find(&name)?.is_none() {
                 let url = &self.job.bucket.url;
                 tracing::warn!("object {name} has disappeared from {url} and will be replaced");
-                return Err(ArchiveError::corrupt(&name, "is missing"));
+                return Err(ArchiveError::corrupt(&name, MISSING));
             }
         }
-        self.checked = Instant::now();
+        self.checked_at = Instant::now();
         Ok(())
     }
 }
