@@ -32,10 +32,10 @@ pub(crate) struct ChainEnd {
     /// segments.
     #[n(2)]
     pub until: u64,
-    /// The position and time of the last entry. A writer compares these values with its own log to
-    /// determine whether this timeline belongs to its cluster.
+    /// A writer compares the last entry with its own log to determine whether this timeline belongs
+    /// to its cluster.
     #[n(3)]
-    pub last: (LogId, u64),
+    pub last: LastEntry,
     /// The ids of the members' data directories, which distinguish clusters that were started with
     /// the same settings.
     #[n(4)]
@@ -58,10 +58,30 @@ pub(crate) struct ChainEnd {
     pub timeline: Timeline,
 }
 
+/// The position and time of the last entry in a chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct LastEntry {
+    #[n(0)]
+    pub position: LogId,
+    /// The entry's cluster time, or 0 if it is unknown.
+    #[n(1)]
+    pub time: u64,
+}
+
+impl LastEntry {
+    pub fn new(position: LogId, time: u64) -> Self {
+        Self { position, time }
+    }
+
+    pub fn of(entry: &Entry) -> Self {
+        Self::new(entry.position, entry.time)
+    }
+}
+
 impl Segment {
     /// Returns whether this segment, which starts at `first`, directly follows `previous`.
     pub fn follows(&self, first: SegmentName, previous: &ChainEnd) -> bool {
-        let index = previous.last.0.index.saturating_add(1);
+        let index = previous.last.position.index.saturating_add(1);
         let entry = self.entries.first();
         first == previous.next() && entry.is_none_or(|entry| entry.position.index == index)
     }

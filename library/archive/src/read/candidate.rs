@@ -154,7 +154,7 @@ impl Candidate {
     fn supersedes(&self, other: &Self, now: SystemTime) -> bool {
         let origin = self.end.timeline.origin.as_ref();
         origin.is_some_and(|source| {
-            source.timeline == other.id && source.index >= other.end.last.0.index
+            source.timeline == other.id && source.index >= other.end.last.position.index
         }) && self.was_restored_after(other, now)
             && !self.snapshots.is_empty()
     }

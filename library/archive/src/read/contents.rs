@@ -40,7 +40,7 @@ impl Archive {
             {
                 entries.push(ArchivedEntry {
                     timeline: timeline.id,
-                    position: found.end.last.0,
+                    position: found.end.last.position,
                     time: found.end_time(),
                 });
             }

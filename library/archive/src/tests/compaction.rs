@@ -36,7 +36,7 @@ fn simulated_day_is_compacted_despite_crashes() {
         assert_eq!(day.merge().unwrap().first(), None);
     }
     let objects = day.objects("").len();
-    let writes = day.end.last.0.index - 1;
+    let writes = day.end.last.position.index - 1;
     println!("{writes} writes, {crashes} crashes, {objects} objects");
     assert!(crashes >= 24 && objects < 1_500);
     assert_eq!(day.objects("/log/2").len() as u64, 5 * MINUTE / interval);

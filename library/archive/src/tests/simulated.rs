@@ -10,7 +10,7 @@ use super::*;
 use crate::clock::ClockSample;
 use crate::error::Result;
 use crate::names::{SegmentName, SnapshotName, TimelineId};
-use crate::segment::{ChainEnd, Segment};
+use crate::segment::{ChainEnd, LastEntry, Segment};
 use crate::snapshot::{Manifest, Parts};
 use crate::timeline::Timeline;
 use crate::verify::Findings;
@@ -79,7 +79,7 @@ impl Simulated {
             name: SegmentName::BEGIN,
             run: 2,
             until: START,
-            last: (LogId::new(1, 1), START),
+            last: LastEntry::new(LogId::new(1, 1), START),
             directories: vec![1, 2, 3],
             revision: 0,
             retention: 14 * DAY,
@@ -134,11 +134,12 @@ impl Simulated {
 
     fn write(&mut self) -> Entry {
         let time = self.end.until + self.segment_interval / WRITES_PER_SEGMENT;
-        let position = LogId::new(self.end.last.0.index + 1, 1);
+        let position = LogId::new(self.end.last.position.index + 1, 1);
         let payload = Bytes::from(time.to_string());
         self.states
             .push((time, hash((self.state_at(time), &payload))));
-        (self.end.until, self.end.last) = (time, (position, time));
+        self.end.until = time;
+        self.end.last = LastEntry::new(position, time);
         let checksum = crc32c::crc32c(&payload);
         Entry {
             position,
@@ -178,7 +179,7 @@ impl Simulated {
             .upload(snapshot)
             .unwrap();
         let manifest = Manifest {
-            position: self.end.last.0,
+            position: self.end.last.position,
             first,
             started_at: time,
             parts,

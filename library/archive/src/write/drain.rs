@@ -38,7 +38,7 @@ impl<M: RawStateMachine> Job<M> {
         let Some((timeline, end)) = self.find_continuable()? else {
             return Ok(());
         };
-        let is_behind = end.last.0.index < applied;
+        let is_behind = end.last.position.index < applied;
         let mut writer = Writer::resume(self, timeline, end, &mut None)?;
         if is_behind { writer.drain() } else { Ok(()) }
     }

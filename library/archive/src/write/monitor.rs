@@ -34,10 +34,16 @@ pub(super) struct Monitor<M: RawStateMachine> {
     interval: Duration,
     /// The cluster's timeline and its last known segment.
     known: Option<(TimelineId, ChainEnd)>,
-    /// The time of the last search, the delay until the next search, and the error if the last
-    /// search failed.
-    searched: Option<(Instant, Duration, Option<String>)>,
+    last_search: Option<Search>,
     backoff: Backoff,
+}
+
+/// A completed search for the cluster's timeline.
+struct Search {
+    finished_at: Instant,
+    /// The delay until the next search, if this one has failed or the archive lags.
+    retry_after: Duration,
+    error: Option<String>,
 }
 
 impl<M: RawStateMachine> Monitor<M> {
@@ -54,7 +60,7 @@ impl<M: RawStateMachine> Monitor<M> {
                 progress,
                 interval,
                 known: None,
-                searched: None,
+                last_search: None,
                 backoff: Backoff::new(interval, interval.saturating_mul(SEARCH_BACKOFF_MAX)),
             };
             monitor.run();
@@ -109,15 +115,26 @@ impl<M: RawStateMachine> Monitor<M> {
         let unreadable =
             |error| format!("this member would be unable to write the archive as leader: {error}");
         let advanced = self.advance(index);
-        let is_due = self.searched.as_ref().is_none_or(|(at, delay, error)| {
-            let is_failing = error.is_some() || !self.is_archived(index);
-            at.elapsed() >= if is_failing { *delay } else { IDLE_INTERVAL }
+        let is_due = self.last_search.as_ref().is_none_or(|search| {
+            let is_failing = search.error.is_some() || !self.is_archived(index);
+            let delay = if is_failing {
+                search.retry_after
+            } else {
+                IDLE_INTERVAL
+            };
+            search.finished_at.elapsed() >= delay
         });
         if is_due {
             let error = self.search().err().map(unreadable);
-            self.searched = Some((Instant::now(), self.backoff.advance(), error));
+            self.last_search = Some(Search {
+                finished_at: Instant::now(),
+                retry_after: self.backoff.advance(),
+                error,
+            });
         }
-        if let Some((_, _, Some(error))) = &self.searched {
+        if let Some(search) = &self.last_search
+            && let Some(error) = &search.error
+        {
             return Err(error.clone());
         }
         if self.is_archived(index) {
@@ -135,14 +152,18 @@ impl<M: RawStateMachine> Monitor<M> {
     }
 
     fn is_archived(&self, index: u64) -> bool {
-        index <= self.known.as_ref().map_or(0, |(_, end)| end.last.0.index)
+        index
+            <= self
+                .known
+                .as_ref()
+                .map_or(0, |(_, end)| end.last.position.index)
     }
 
     /// Reads the known timeline forward until it covers `index`. This takes three requests, or one
     /// request if the timeline has not advanced.
     fn advance(&mut self, index: u64) -> Result<()> {
         while let Some((timeline, end)) = &mut self.known
-            && end.last.0.index < index
+            && end.last.position.index < index
             && self.bucket.find(&end.next().path(*timeline))?.is_some()
         {
             let dir = end.next().dir(*timeline);

@@ -9,7 +9,7 @@ use super::job::Job;
 use crate::clock::ClockSample;
 use crate::error::{ArchiveError, Result};
 use crate::names::{SegmentName, SnapshotName};
-use crate::segment::{ChainEnd, Segment};
+use crate::segment::{ChainEnd, LastEntry, Segment};
 use crate::snapshot::Manifest;
 use crate::time::{cluster_time, duration_nanos, nanos};
 use crate::timeline::Timeline;
@@ -56,7 +56,8 @@ impl<M: RawStateMachine> Job<M> {
         self.barrier()?;
         let opened = timeline.opened;
         let clock = ClockSample::in_sync(timeline.opened);
-        let end = self.end(timeline, SegmentName::BEGIN, 1, opened, (begin, 0), clock)?;
+        let last = LastEntry::new(begin, 0);
+        let end = self.end(timeline, SegmentName::BEGIN, 1, opened, last, clock)?;
         if self.bucket.snapshots(timeline.id)?.is_empty() {
             // The restore has written the first entry, and the first leader the second one.
             let started = match self.entries(begin.index + 2, 0) {
@@ -96,19 +97,14 @@ impl<M: RawStateMachine> Job<M> {
             // The entry at `index` has been compacted. Its timestamp is not needed, because later
             // writers will not be able to compare that entry with their logs either.
             Err(ArchiveError::Read(ReadError::Compacted { .. })) => {
-                Some((LogId::new(index, status.term), 0))
+                Some(LastEntry::new(LogId::new(index, status.term), 0))
             }
-            entries => entries?.first().map(|entry| (entry.position, entry.time)),
+            entries => entries?.first().map(LastEntry::of),
         };
         let last = last.ok_or(ArchiveError::Interrupted("the log has not been synced yet"))?;
-        let end = self.end(
-            timeline,
-            name,
-            name.number + 2,
-            now.max(name.from),
-            last,
-            clock,
-        )?;
+        // One segment number is skipped, so that the gap is visible in the names.
+        let run = name.number + 2;
+        let end = self.end(timeline, name, run, now.max(name.from), last, clock)?;
         let entries = Vec::new();
         self.create(Segment { end, entries })
     }
@@ -119,7 +115,7 @@ impl<M: RawStateMachine> Job<M> {
         name: SegmentName,
         run: u64,
         until: u64,
-        last: (LogId, u64),
+        last: LastEntry,
         clock: ClockSample,
     ) -> Result<ChainEnd> {
         Ok(ChainEnd {

@@ -48,12 +48,16 @@ enum Next {
     Uploading(Task<io::Result<Manifest>>),
     /// The snapshot's parts have been uploaded. The manifest is written once the archived segments
     /// cover both the snapshot's time and the last index that had been applied at that time.
-    Uploaded(SnapshotName, Manifest, u64),
+    Uploaded {
+        name: SnapshotName,
+        manifest: Manifest,
+        applied: u64,
+    },
 }
 
 impl Snapshots {
     pub fn awaits_chain(&self) -> bool {
-        matches!(self.next, Next::Uploaded(..))
+        matches!(self.next, Next::Uploaded { .. })
     }
 
     /// Starts the next snapshot if it is due, and checks whether its upload has finished.
@@ -123,12 +127,16 @@ impl Snapshots {
         timeline: TimelineId,
         end: &ChainEnd,
     ) -> Result<()> {
-        if let Next::Uploaded(mut name, manifest, applied) = self.next
+        if let Next::Uploaded {
+            mut name,
+            manifest,
+            applied,
+        } = self.next
             && name.time <= end.until
-            && applied <= end.last.0.index
+            && applied <= end.last.position.index
         {
             // A new leader's clock may be slightly behind the timestamps of the entries.
-            name.time = name.time.max(end.last.1);
+            name.time = name.time.max(end.last.time);
             // If the object already exists, an earlier attempt has succeeded.
             job.bucket.create(&name.path(timeline), &manifest)?;
             job.progress.record_result(Work::Snapshot, None);
@@ -208,10 +216,10 @@ impl<M: RawStateMachine> Job<M> {
             segment: manifest.first.number,
             is_inherited: false,
         };
-        Ok(Next::Uploaded(
+        Ok(Next::Uploaded {
             name,
             manifest,
-            self.replica.status().applied,
-        ))
+            applied: self.replica.status().applied,
+        })
     }
 }

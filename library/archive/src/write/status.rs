@@ -108,8 +108,14 @@ struct ProgressState {
     error: Option<String>,
     /// The latest result of each [`Check`].
     corruption: [Option<String>; 2],
-    /// The number of consecutive failures of each kind of [`Work`], and the last error.
-    failures: [(u32, String); 3],
+    /// The consecutive failures of each kind of [`Work`].
+    failures: [Failures; 3],
+}
+
+#[derive(Default)]
+struct Failures {
+    count: u32,
+    last_error: String,
 }
 
 impl Progress {
@@ -126,14 +132,14 @@ impl Progress {
             .up_to_date_at
             .is_some_and(|at| at.elapsed() > self.tolerated_lag);
         let behind_since = is_behind.then_some(state.complete_until);
-        let failing = state.failures.iter().find(|(count, _)| *count > 1);
+        let failing = state.failures.iter().find(|failures| failures.count > 1);
         Status {
             is_writer: state.up_to_date_at.is_some(),
             behind_since: behind_since.or(state.missing_since).map(system_time),
             last_snapshot: state.last_snapshot.map(system_time),
             error: state.error.clone(),
             corruption: state.corruption.iter().find_map(Clone::clone),
-            maintenance_error: failing.map(|(_, error)| error.clone()),
+            maintenance_error: failing.map(|failures| failures.last_error.clone()),
             ..Status::default()
         }
     }
@@ -162,7 +168,7 @@ impl Progress {
     pub fn record_archived(&self, end: &ChainEnd, snapshot: u64) {
         let mut state = self.state();
         state.restorable_time = end.until;
-        state.restorable_index = end.last.0.index;
+        state.restorable_index = end.last.position.index;
         state.complete_until = end.until;
         state.last_snapshot = Some(snapshot);
     }
@@ -191,8 +197,13 @@ impl Progress {
 
     pub fn record_result(&self, work: Work, error: Option<&dyn std::error::Error>) {
         let failures = &mut self.state().failures[work as usize];
-        let failed = error.map(|error| (failures.0.saturating_add(1), error.to_string()));
-        *failures = failed.unwrap_or_default();
+        *failures = match error {
+            Some(error) => Failures {
+                count: failures.count.saturating_add(1),
+                last_error: error.to_string(),
+            },
+            None => Failures::default(),
+        };
     }
 
     pub fn request_flush(&self, time: u64) {

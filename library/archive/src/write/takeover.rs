@@ -9,7 +9,7 @@ use littleraft::raw::RawStateMachine;
 
 use super::job::Job;
 use crate::error::{ArchiveError, Result};
-use crate::segment::ChainEnd;
+use crate::segment::{ChainEnd, LastEntry};
 use crate::timeline::Timeline;
 
 /// The result of comparing the last entry of a timeline with this replica's log.
@@ -80,14 +80,14 @@ impl<M: RawStateMachine> Job<M> {
     }
 
     fn compare_last_entry(&self, end: &ChainEnd) -> Result<LogMatch> {
-        let (position, time) = end.last;
-        if position.index > self.replica.status().applied {
+        let index = end.last.position.index;
+        if index > self.replica.status().applied {
             return Ok(LogMatch::Other);
         }
-        match self.entries(position.index, 0) {
+        match self.entries(index, 0) {
             Err(ArchiveError::Read(ReadError::Compacted { .. })) => Ok(LogMatch::Unknown),
             entries => match entries?.first() {
-                Some(own) if (own.position, own.time) == (position, time) => Ok(LogMatch::Same),
+                Some(own) if LastEntry::of(own) == end.last => Ok(LogMatch::Same),
                 Some(_) => Ok(LogMatch::Other),
                 None => Err(ArchiveError::Interrupted("the log has not been synced yet")),
             },

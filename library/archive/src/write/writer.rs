@@ -19,7 +19,7 @@ use super::snapshots::Snapshots;
 use super::status::Check;
 use crate::clock::{ClockSample, SampleFilter};
 use crate::error::{ArchiveError, MISSING, Result};
-use crate::segment::{ChainEnd, Segment};
+use crate::segment::{ChainEnd, LastEntry, Segment};
 use crate::time::{Utc, cluster_time, duration_nanos, system_time};
 use crate::timeline::Timeline;
 
@@ -128,7 +128,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
     }
 
     fn is_segment_due(&self, now: u64) -> bool {
-        self.job.replica.status().applied > self.end.last.0.index
+        self.job.replica.status().applied > self.end.last.position.index
             || now.saturating_sub(self.end.until) >= duration_nanos(self.job.idle_interval())
             || self.job.progress.flush_time() > self.end.until
             || self.snapshots.awaits_chain()
@@ -149,25 +149,23 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
     fn append_applied(&mut self, now: u64) -> Result<bool> {
         let job = self.job;
         let applied = job.replica.status().applied;
-        let entries = match job.entries(self.end.last.0.index + 1, SEGMENT_BYTES_MAX) {
+        let entries = match job.entries(self.end.last.position.index + 1, SEGMENT_BYTES_MAX) {
             Err(ArchiveError::Read(ReadError::Compacted { .. })) => {
                 return self.record_gap().map(|()| false);
             }
             entries => entries?,
         };
-        let last = entries
-            .last()
-            .map_or(self.end.last, |entry| (entry.position, entry.time));
-        let has_caught_up = last.0.index >= applied;
+        let last = entries.last().map_or(self.end.last, LastEntry::of);
+        let has_caught_up = last.position.index >= applied;
         if entries.is_empty() && !has_caught_up {
             // The leader's own disk lags behind the disks of its followers, so retry after the
             // usual interval.
             return Ok(true);
         }
         let until = if has_caught_up {
-            now.max(last.1)
+            now.max(last.time)
         } else {
-            last.1
+            last.time
         };
         let end = job.end(
             &self.timeline,
@@ -185,7 +183,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
     /// Since there is no read barrier, each segment only covers the time up to its last entry.
     pub fn drain(&mut self) -> Result<()> {
         let applied = self.job.replica.status().applied;
-        while self.end.last.0.index < applied {
+        while self.end.last.position.index < applied {
             let before = self.end.name;
             self.append_applied(0)?;
             if self.end.name == before {
