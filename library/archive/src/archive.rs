@@ -82,10 +82,9 @@ impl Archive {
         self
     }
 
-    /// Makes a replay to the newest state start from a snapshot taken
-    /// before `time`. If the archive has a gap after that snapshot, the replay starts from the
-    /// first snapshot after the last gap instead. The state machine observes all commands after the
-    /// chosen snapshot.
+    /// Makes a replay to the newest state start from a snapshot taken before `time`. If the archive
+    /// has a gap after that snapshot, the replay starts from the first snapshot after the last gap
+    /// instead. The state machine observes all commands after the chosen snapshot.
     pub fn since(mut self, time: SystemTime) -> Self {
         self.since = Some(time);
         self

@@ -125,10 +125,10 @@ impl RecoveryTargetArgs {
     /// Returns an error if the URL or the key file is invalid.
     pub fn open(&self, url: &str) -> Result<Archive, ArchiveError> {
         let archive = self.key.open(url)?;
-        Ok(self
-            .from_timeline
-            .into_iter()
-            .fold(archive, Archive::in_timeline))
+        Ok(match self.from_timeline {
+            Some(id) => archive.in_timeline(id),
+            None => archive,
+        })
     }
 
     /// Returns whether a time was given.
@@ -146,7 +146,11 @@ impl RecoveryTargetArgs {
 
 fn open(url: &str, key_file: Option<&Path>) -> Result<Archive, ArchiveError> {
     let key = key_file.map(Key::read).transpose()?;
-    Ok(key.into_iter().fold(Archive::open(url)?, Archive::with_key))
+    let archive = Archive::open(url)?;
+    Ok(match key {
+        Some(key) => archive.with_key(key),
+        None => archive,
+    })
 }
 
 fn parse_duration(text: &str) -> Result<Duration, &'static str> {

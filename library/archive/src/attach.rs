@@ -23,8 +23,10 @@ impl Archive {
         let mut bucket = self.bucket.child();
         bucket.timeouts.response = CHECK_TIMEOUT;
         builder.before_bootstrap(move || {
-            let is_timeline =
-                |dir: &String| (dir.parse()).is_ok_and(|id: TimelineId| id.to_string() == *dir);
+            let is_timeline = |dir: &String| {
+                dir.parse::<TimelineId>()
+                    .is_ok_and(|id| id.to_string() == *dir)
+            };
             let reason = match bucket.dirs("") {
                 Ok(dirs) if !dirs.iter().any(is_timeline) => return Ok(()),
                 Ok(_) => format!(

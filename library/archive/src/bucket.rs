@@ -312,7 +312,9 @@ impl Bucket {
             )
         });
         let results = self.wait(future::try_join_all(requests))?;
-        (self.has_succeeded).fetch_or(results.is_ok(), Ordering::Relaxed);
+        if results.is_ok() {
+            self.has_succeeded.store(true, Ordering::Relaxed);
+        }
         results.map_err(|reason| self.store_error(&reason))
     }
 

@@ -35,8 +35,11 @@ impl<'a> Fetcher<'a> {
             // Merged segments are large, so they are fetched one at a time.
             let small = self.pending.iter().take_while(|object| !object.is_merged);
             let count = small.take(FETCH_BATCH_MAX).count().max(1);
-            let batch = Vec::from_iter(self.pending.drain(..count));
-            let paths = Vec::from_iter(batch.iter().map(|object| object.path(self.timeline)));
+            let batch: Vec<LogObject> = self.pending.drain(..count).collect();
+            let paths: Vec<String> = batch
+                .iter()
+                .map(|object| object.path(self.timeline))
+                .collect();
             let contents = paths.iter().zip(self.bucket.get_all(&paths)?);
             let segments = contents.map(|(path, content)| decode(path, content?));
             self.fetched = batch.into_iter().zip(segments).collect();
@@ -80,9 +83,11 @@ impl<'a> Chain<'a> {
                     unusable.push(object);
                     self.list(&unusable)?;
                 }
-                segment => {
-                    let segment = Some(segment?).filter(|found| !found.end.is_gap());
-                    return Ok(segment.inspect(|found| self.expected = found.end.next()));
+                Err(error) => return Err(error),
+                Ok(segment) if segment.end.is_gap() => return Ok(None),
+                Ok(segment) => {
+                    self.expected = segment.end.next();
+                    return Ok(Some(segment));
                 }
             }
         }

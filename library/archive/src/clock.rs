@@ -4,6 +4,7 @@
 //! converges on it by only 0.1 s per second. Users specify wall-clock times, so the writer archives
 //! [`ClockSample`]s of both clocks, and readers interpolate between the samples.
 
+use std::iter;
 use std::time::SystemTime;
 
 use minicbor::{Decode, Encode};
@@ -99,21 +100,22 @@ impl SampleFilter {
         // After a restart, cluster time can be earlier than the end of the archive.
         now.cluster = now.cluster.max(self.latest.cluster.saturating_add(1));
         let was_in_sync = self.archived.offset() == 0;
-        if now.wall.abs_diff(now.cluster)
-            < if was_in_sync {
-                DRIFT_MAX_NANOS
-            } else {
-                SYNC_TOLERANCE_NANOS
-            }
-        {
+        // The two thresholds prevent an offset near one of them from causing many samples.
+        let tolerance = if was_in_sync {
+            DRIFT_MAX_NANOS
+        } else {
+            SYNC_TOLERANCE_NANOS
+        };
+        if now.wall.abs_diff(now.cluster) < tolerance {
             now = ClockSample::in_sync(now.cluster);
         }
         let previous = std::mem::replace(&mut self.latest, now);
-        let has_settled = now.offset() == 0 && !was_in_sync;
-        (has_settled || now.drift(self.archived) >= DRIFT_MAX_NANOS).then(|| {
-            self.archived = now;
-            [previous, now]
-        })
+        let is_back_in_sync = now.offset() == 0 && !was_in_sync;
+        if !is_back_in_sync && now.drift(self.archived) < DRIFT_MAX_NANOS {
+            return None;
+        }
+        self.archived = now;
+        Some([previous, now])
     }
 }
 
@@ -168,11 +170,9 @@ impl WallClock {
 
     /// Returns the wall-clock times before and after each jump.
     pub(crate) fn jumps(&self) -> Vec<(SystemTime, SystemTime)> {
-        let pairs = self.samples.windows(2);
-        let jumps = pairs.filter(|pair| {
-            pair[0].drift(pair[1]) >= DRIFT_MAX_NANOS && !is_steady(pair[0], pair[1])
-        });
-        jumps
+        self.samples
+            .windows(2)
+            .filter(|pair| pair[0].drift(pair[1]) >= DRIFT_MAX_NANOS)
             .map(|pair| (system_time(pair[0].wall), system_time(pair[1].wall)))
             .collect()
     }
@@ -180,8 +180,11 @@ impl WallClock {
     /// Finds the cluster time in `first..=last` at which the wall clock showed `time`.
     pub(crate) fn find(&self, time: SystemTime, first: u64, last: u64) -> Translation {
         let wall = nanos(time);
+        // The cluster times at which the wall clock reached `wall` at a steady rate.
         let mut exact = Vec::new();
-        let mut uncertain = Vec::new();
+        // The candidates from jumps that started or ended close to `wall`.
+        let mut near_jump = Vec::new();
+        // The candidates from jumps over `wall`.
         let mut skipped = Vec::new();
         for pair in self.between(first, last).windows(2) {
             let from = pair[0];
@@ -189,29 +192,30 @@ impl WallClock {
             let is_between = (from.wall..=to.wall).contains(&wall);
             let either_offset = [from.cluster_at(wall), to.cluster_at(wall)];
             if is_steady(from, to) {
-                let cluster = interpolate(wall, [from.wall, to.wall], [from.cluster, to.cluster]);
-                exact.extend(is_between.then_some(cluster));
+                if is_between {
+                    exact.push(interpolate(
+                        wall,
+                        [from.wall, to.wall],
+                        [from.cluster, to.cluster],
+                    ));
+                }
             } else if is_near_jump(wall, from, to) {
-                uncertain.extend(either_offset);
+                near_jump.extend(either_offset);
             } else if is_between {
                 skipped.extend(either_offset);
             }
         }
-        let is_certain = !exact.is_empty() && uncertain.is_empty();
-        // If the wall clock jumped over a time, but was later set back and then reached that time
-        // normally, the time is not ambiguous.
-        let mut all = if exact.is_empty() && uncertain.is_empty() {
-            skipped
-        } else {
-            [exact, uncertain].concat()
-        };
-        all.sort();
-        all.dedup_by(|later, earlier| *later - *earlier < DRIFT_MAX_NANOS / 2);
-        match all[..] {
-            [] => Translation::Outside,
-            [cluster] if is_certain => Translation::Unique(cluster),
-            _ if is_certain => Translation::Repeated(all),
-            _ => Translation::Uncertain(all),
+        if !near_jump.is_empty() {
+            return Translation::Uncertain(distinct_times([exact, near_jump].concat()));
+        }
+        // `skipped` matters only if there is no exact match, because a wall clock that has jumped
+        // over a time may later be set back and reach that time normally.
+        let exact = distinct_times(exact);
+        match exact[..] {
+            [] if skipped.is_empty() => Translation::Outside,
+            [] => Translation::Uncertain(distinct_times(skipped)),
+            [cluster] => Translation::Unique(cluster),
+            _ => Translation::Repeated(exact),
         }
     }
 
@@ -226,9 +230,16 @@ impl WallClock {
             [from, to, ..] if next > 0 && !is_steady(from, to) => to,
             _ => self.sample_at(last),
         };
-        let start = [self.sample_at(first)].into_iter();
-        start.chain(inner).chain([end]).collect()
+        let start = self.sample_at(first);
+        iter::once(start).chain(inner).chain([end]).collect()
     }
+}
+
+/// Sorts cluster times, and merges those that are too close for the samples to distinguish.
+fn distinct_times(mut times: Vec<u64>) -> Vec<u64> {
+    times.sort();
+    times.dedup_by(|later, earlier| *later - *earlier < DRIFT_MAX_NANOS / 2);
+    times
 }
 
 /// Returns whether both clocks ran at about the same rate between two samples.
@@ -260,6 +271,13 @@ mod tests {
     const SECOND: u64 = NANOS_PER_SECOND;
     const TICK: u64 = SECOND / 2;
     const START: u64 = 1_000_000 * SECOND;
+    /// The number of readings next to a repeated period that may be ambiguous too.
+    const MARGIN: usize = ticks(2);
+
+    /// Returns the number of readings in a period.
+    const fn ticks(seconds: u64) -> usize {
+        (seconds * SECOND / TICK) as usize
+    }
 
     /// A leader whose cluster time follows its wall clock as in the library.
     struct Leader {
@@ -289,7 +307,7 @@ mod tests {
                 self.archived.extend(samples.into_iter().flatten());
                 self.now
             };
-            (0..seconds * 2).map(tick).collect()
+            (0..ticks(seconds)).map(tick).collect()
         }
 
         fn jump(&mut self, seconds: i64) {
@@ -344,10 +362,12 @@ mod tests {
         let before = leader.run(10);
         leader.jump(60);
         let after = leader.run(700);
-        leader.assert_translates(&before[..19]);
+        // Only the readings directly before and after the jump are uncertain.
+        leader.assert_translates(&before[..before.len() - 1]);
         leader.assert_translates(&after[1..]);
         assert!(leader.is_ambiguous(START + 40 * SECOND));
-        assert!(leader.archived.len() <= 2 * 62);
+        // Each second of correction archives one pair of samples, as do the jump and its end.
+        assert!(leader.archived.len() <= 2 * (60 + 2));
         let end = leader.now.wall;
         assert_eq!(leader.find(end), Translation::Unique(end));
     }
@@ -358,13 +378,14 @@ mod tests {
         let before = leader.run(100);
         leader.jump(-60);
         let after = leader.run(700);
-        leader.assert_translates(&before[..76]);
+        // The wall clock repeats the period from 40 s to 100 s.
+        leader.assert_translates(&before[..ticks(40) - MARGIN]);
         assert!(
-            after[..120]
+            after[..ticks(60)]
                 .iter()
                 .all(|sample| leader.is_ambiguous(sample.wall))
         );
-        leader.assert_translates(&after[124..]);
+        leader.assert_translates(&after[ticks(60) + MARGIN..]);
     }
 
     #[test]
@@ -387,10 +408,10 @@ mod tests {
         leader.now = ClockSample::in_sync(START + 50 * SECOND);
         let after = leader.run(100);
         assert!(
-            after[..99]
+            after[..ticks(50) - 1]
                 .iter()
                 .all(|sample| leader.is_ambiguous(sample.wall))
         );
-        leader.assert_translates(&after[104..]);
+        leader.assert_translates(&after[ticks(50) + MARGIN..]);
     }
 }

@@ -75,7 +75,7 @@ pub enum ArchiveError {
     /// [Verification](crate::Archive::verify) has found these problems.
     #[error(
         "the archive has missing or corrupt objects:\n  {}",
-        Vec::from_iter(.0.iter().map(ToString::to_string)).join("\n  ")
+        .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n  ")
     )]
     Verification(Vec<Self>),
     /// An object has a valid checksum, but this version cannot decode it.
@@ -119,7 +119,7 @@ pub enum ArchiveError {
     #[error(
         "timeline {timeline} has a gap after '{}' {}; choose a point in time outside the gap",
         Utc(*after),
-        until.map_or("and no later snapshot".into(), |time| format!("and resumes at '{}'", Utc::after(time)))
+        describe_gap_end(*until)
     )]
     Gap {
         /// The id of the timeline.
@@ -158,7 +158,7 @@ pub enum ArchiveError {
     #[error(
         "the time is ambiguous in timeline {timeline}, because the leader's clock skipped or \
          repeated it; use --at-cluster-time with {}",
-        Vec::from_iter(cluster_times.iter().map(|time| format!("'{}'", Utc(*time)))).join(" or ")
+        describe_alternatives(cluster_times)
     )]
     AmbiguousTime {
         /// The id of the timeline.
@@ -225,4 +225,16 @@ impl ArchiveError {
         let reason = reason.to_string();
         Self::Unreadable { object, reason }
     }
+}
+
+fn describe_gap_end(until: Option<SystemTime>) -> String {
+    match until {
+        Some(time) => format!("and resumes at '{}'", Utc::after(time)),
+        None => "and no later snapshot".into(),
+    }
+}
+
+fn describe_alternatives(times: &[SystemTime]) -> String {
+    let quoted = times.iter().map(|time| format!("'{}'", Utc(*time)));
+    quoted.collect::<Vec<_>>().join(" or ")
 }

@@ -44,7 +44,9 @@ impl Timeouts {
         bytes: usize,
         response: impl Future<Output = object_store::Result<T>>,
     ) -> object_store::Result<T> {
-        let limit = (self.response).mul_f64(1.0 + bytes as f64 / BYTES_PER_TIMEOUT as f64);
+        let limit = self
+            .response
+            .mul_f64(1.0 + bytes as f64 / BYTES_PER_TIMEOUT as f64);
         timeout(limit, response).await.map_err(|_| Error::Generic {
             store: "timeout",
             source: format!("no response for {limit:.0?}").into(),

@@ -42,8 +42,8 @@ fn part_name(dir: &str, number: u64) -> String {
 pub(crate) struct Parts {
     bucket: Bucket,
     dir: String,
-    /// The number of the next part.
-    next: u64,
+    /// The number of the current part, or 0 before the first one.
+    current: u64,
 }
 
 impl Parts {
@@ -52,7 +52,7 @@ impl Parts {
         Self {
             bucket,
             dir,
-            next: 0,
+            current: 0,
         }
     }
 
@@ -63,10 +63,14 @@ impl Parts {
             part: Vec::new(),
         };
         let stored = snapshot.write_to(&mut upload).and_then(|()| upload.store());
-        let Self { bucket, dir, next } = upload.parts;
+        let Self {
+            bucket,
+            dir,
+            current,
+        } = upload.parts;
         // If this deletion fails, pruning removes the parts later.
         stored.inspect_err(|_| drop(bucket.delete_dir(&dir)))?;
-        Ok(next)
+        Ok(current)
     }
 
     /// Reads a snapshot of `count` parts.
@@ -79,8 +83,8 @@ impl Parts {
     }
 
     fn next_name(&mut self) -> String {
-        self.next += 1;
-        part_name(&self.dir, self.next)
+        self.current += 1;
+        part_name(&self.dir, self.current)
     }
 }
 
@@ -125,7 +129,7 @@ struct Download {
 
 impl Read for Download {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.part.is_empty() && self.parts.next < self.count {
+        while self.part.is_empty() && self.parts.current < self.count {
             let name = self.parts.next_name();
             self.part = self.parts.bucket.get(&name).map_err(io::Error::other)?;
         }

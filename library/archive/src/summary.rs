@@ -72,25 +72,16 @@ impl fmt::Display for TimelineSummary {
                 "  nothing to restore: no snapshot has been archived yet, or all have expired"
             )?;
         }
-        for (
-            at,
-            Span {
-                time_range,
-                revisions,
-            },
-        ) in self.spans.iter().enumerate()
-        {
-            write!(
-                f,
-                "  from {} to {}",
-                Utc(Utc::after(*time_range.start()).0.min(*time_range.end())),
-                Utc(*time_range.end())
-            )?;
-            match (revisions.start(), revisions.end()) {
+        for (index, span) in self.spans.iter().enumerate() {
+            let end = *span.time_range.end();
+            // Rounding up must not move the start of a short range past its end.
+            let start = Utc::after(*span.time_range.start()).0.min(end);
+            write!(f, "  from {} to {}", Utc(start), Utc(end))?;
+            match (span.revisions.start(), span.revisions.end()) {
                 (_, 0) => writeln!(f)?,
                 (first, last) => writeln!(f, ", revisions {first} to {last}")?,
             }
-            if self.ends_with_gap || at + 1 < self.spans.len() {
+            if self.ends_with_gap || index + 1 < self.spans.len() {
                 writeln!(f, "  GAP: the following period was not archived")?;
             }
         }

@@ -29,7 +29,8 @@ pub(crate) fn cluster_time<M: RawStateMachine>(replica: &Replica<M>) -> u64 {
 pub fn parse(text: &str) -> Result<SystemTime, String> {
     let text = text.trim();
     let time = match text.strip_suffix("ago") {
-        Some(before) => (humantime::parse_duration(before.trim()).ok())
+        Some(before) => humantime::parse_duration(before.trim())
+            .ok()
             .and_then(|before| SystemTime::now().checked_sub(before)),
         None => parse_date(text),
     };

@@ -52,7 +52,10 @@ fn redact(url: &str) -> String {
 
 fn find(text: &str) -> Result<StoreAndPath, Box<dyn Error>> {
     // `s3:/bucket` is a typo rather than a directory.
-    let has_scheme = (text.split('/').next()).is_some_and(|first| first.contains(':'));
+    let has_scheme = text
+        .split('/')
+        .next()
+        .is_some_and(|first| first.contains(':'));
     // On Windows, an absolute path starts with a drive letter and a colon.
     if !has_scheme || Path::new(text).is_absolute() {
         return directory(Path::new(text));
@@ -169,7 +172,8 @@ fn endpoint_problem(value: &str) -> Option<&'static str> {
 }
 
 fn is_name(text: &str) -> bool {
-    (text.chars()).all(|character| character.is_ascii_alphanumeric() || ".-_".contains(character))
+    text.chars()
+        .all(|character| character.is_ascii_alphanumeric() || ".-_".contains(character))
 }
 
 /// Returns an S3 builder that allows plain HTTP if the endpoint starts with `http://`, as the AWS

@@ -153,7 +153,9 @@ impl Bucket {
         self.find_missing_parts(timeline, &snapshots, findings)?;
         if let (Some(first), Some(last)) = (snapshots.first(), snapshots.last()) {
             // An inherited snapshot is written before its first segment.
-            let last = (newest.number).max(last.segment.saturating_sub(last.is_inherited.into()));
+            let last = newest
+                .number
+                .max(last.segment.saturating_sub(last.is_inherited.into()));
             self.find_missing_segments(timeline, first.segment, last, findings)?;
         }
         // Manifests are deleted first, so those that remain determine what is still needed.

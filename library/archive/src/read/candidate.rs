@@ -53,9 +53,10 @@ impl Candidate {
 
     /// Translates a target that is a time to cluster time.
     fn translate<M>(&self, target: &RecoveryTarget<M>) -> Translation {
-        let (Some(first), last) = (self.snapshots.first(), self.end.until) else {
+        let Some(first) = self.snapshots.first() else {
             return Translation::Outside;
         };
+        let last = self.end.until;
         match *target {
             RecoveryTarget::At(time) => self.clock.find(time, first.time, last),
             RecoveryTarget::ClusterTime(time) if (first.time..=last).contains(&nanos(time)) => {
@@ -95,13 +96,17 @@ impl Candidate {
         })
     }
 
-    /// Returns the only one of these cluster times at which the cluster was running. Both clocks
-    /// seem to pass through the time in which a cluster is down, and after a start with a clock in
-    /// the future, that time includes the present.
+    /// Returns the only one of these cluster times at which the cluster was running.
+    ///
+    /// If a cluster restarts with its wall clock set too far ahead, the skipped period looks like
+    /// downtime. Once the clock is corrected, each time in that period matches twice: once during
+    /// the apparent downtime, and once while the cluster was running.
     fn choose_running(&self, times: Vec<u64>, bucket: &Bucket) -> Result<u64> {
         let mut running = Vec::new();
         for time in &times {
-            running.extend(self.was_running(*time, bucket)?.then_some(*time));
+            if self.was_running(*time, bucket)? {
+                running.push(*time);
+            }
         }
         match running[..] {
             [time] => Ok(time),
@@ -133,14 +138,22 @@ impl Candidate {
     /// Returns the newest snapshot, or the newest snapshot before `since` if that is set. Snapshots
     /// before the last gap are never returned.
     fn newest_snapshot(&self, since: Option<SystemTime>) -> SnapshotName {
-        let mut newest = self.snapshots[self.snapshots.len() - 1];
+        let mut chosen = *self
+            .snapshots
+            .last()
+            .expect("timeline should have a snapshot");
+        let Some(since) = since else {
+            return chosen;
+        };
         for earlier in self.snapshots.iter().rev() {
-            let is_too_new = since.is_some_and(|time| time < self.clock.at(newest.time));
-            if is_too_new && earlier.segment >= self.end.run && !earlier.is_inherited {
-                newest = *earlier;
+            if self.clock.at(chosen.time) <= since {
+                break;
+            }
+            if earlier.segment >= self.end.run && !earlier.is_inherited {
+                chosen = *earlier;
             }
         }
-        newest
+        chosen
     }
 
     /// Returns the wall-clock time at which the last segment ends.
@@ -152,10 +165,12 @@ impl Candidate {
     /// restored from the last entry of `other`, and the cluster of `other` has not run since the
     /// restore.
     fn supersedes(&self, other: &Self, now: SystemTime) -> bool {
-        let origin = self.end.timeline.origin.as_ref();
-        origin.is_some_and(|source| {
-            source.timeline == other.id && source.index >= other.end.last.position.index
-        }) && self.was_restored_after(other, now)
+        let Some(origin) = &self.end.timeline.origin else {
+            return false;
+        };
+        origin.timeline == other.id
+            && origin.index >= other.end.last.position.index
+            && self.was_restored_after(other, now)
             && !self.snapshots.is_empty()
     }
 

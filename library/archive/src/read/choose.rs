@@ -37,11 +37,10 @@ impl Archive {
             // segment that was written before `now`.
             let now = (self.wall)();
             let all = self.candidates(&timelines)?;
+            let will_reach = |candidate: &Candidate| candidate.will_reach(target, now);
             match self.matching(&all, target, now)[..] {
                 [candidate] => return candidate.replay_start(target, self.since, &self.bucket),
-                [] if all
-                    .iter()
-                    .any(|candidate| candidate.will_reach(target, now)) => {}
+                [] if all.iter().any(will_reach) => {}
                 [] => return Err(self.target_not_found(&all, target)),
                 // Keep waiting, because the ambiguity will be resolved if the other timelines
                 // remain unchanged for a little longer.
@@ -59,10 +58,10 @@ impl Archive {
         target: &RecoveryTarget<M>,
         now: SystemTime,
     ) -> Vec<&'a Candidate> {
-        let containing = Vec::from_iter(
-            all.iter()
-                .filter(|candidate| candidate.covers(target, all, now)),
-        );
+        let containing: Vec<&Candidate> = all
+            .iter()
+            .filter(|candidate| candidate.covers(target, all, now))
+            .collect();
         let [chosen] = containing[..] else {
             return containing;
         };

@@ -36,7 +36,10 @@ impl Archive {
         for timeline in self.bucket.timelines()? {
             if timeline.cluster == cluster
                 && let Some(found) = self.candidate(timeline.id)?
-                && (found.snapshots.last()).is_some_and(|name| name.segment >= found.end.run)
+                && found
+                    .snapshots
+                    .last()
+                    .is_some_and(|name| name.segment >= found.end.run)
             {
                 entries.push(ArchivedEntry {
                     timeline: timeline.id,

@@ -123,8 +123,7 @@ fn apply_segments<M: RawStateMachine>(
         let until = segments.expected.from;
         let Segment { end, entries } = match segments.next() {
             Ok(Some(segment)) => segment,
-            Ok(None) | Err(ArchiveError::Corrupt { .. }) if matches!(*goal, Goal::Time(time) if time <= until) =>
-            {
+            Ok(None) | Err(ArchiveError::Corrupt { .. }) if goal.is_covered_at(until) => {
                 return Ok(until);
             }
             Ok(None) if goal.ends_before(segments.expected, &timeline.end) => {
@@ -171,6 +170,11 @@ fn gap_error(timeline: &Candidate, missing: SegmentName) -> ArchiveError {
 }
 
 impl<M: RawStateMachine> Goal<M> {
+    /// Returns whether this goal is a time that the segments up to `until` cover.
+    fn is_covered_at(&self, until: u64) -> bool {
+        matches!(*self, Self::Time(time) if time <= until)
+    }
+
     /// Returns whether the missing segment lies beyond the end of the chain, in which case this
     /// goal has been reached.
     fn ends_before(&self, missing: SegmentName, end: &ChainEnd) -> bool {

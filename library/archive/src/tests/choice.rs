@@ -9,14 +9,8 @@ use super::*;
 use crate::TimelineId;
 
 fn ids(archive: &Archive) -> Vec<TimelineId> {
-    Vec::from_iter(
-        archive
-            .contents()
-            .unwrap()
-            .0
-            .iter()
-            .map(|timeline| timeline.id),
-    )
+    let timelines = archive.contents().unwrap().0;
+    timelines.iter().map(|timeline| timeline.id).collect()
 }
 
 /// Returns the timelines that a replay reports as ambiguous.

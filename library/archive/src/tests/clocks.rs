@@ -95,6 +95,8 @@ fn downtime_before_a_start_in_the_future_is_not_a_candidate() {
     }
     log.run(MINUTE);
     let time = stopped + 31 * SECOND;
-    let past = (log.archive).replay(|| Ok(Digest(0)), RecoveryTarget::At(system_time(time)));
+    let past = log
+        .archive
+        .replay(|| Ok(Digest(0)), RecoveryTarget::At(system_time(time)));
     assert_eq!(past.unwrap().machine().0, log.state_at(time + year));
 }

@@ -192,7 +192,8 @@ fn lost_segment_is_a_gap() {
     let member = Member::alone(&archive);
     let before = member.archive("before");
     let count = segments(&archive).len();
-    let (lost, _) = (member.archive("lost"), member.archive("after"));
+    let lost = member.archive("lost");
+    member.archive("after");
     member.stop();
     archive
         .bucket

@@ -85,7 +85,8 @@ impl RawStateMachine for List {
 
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         let copy = |(time, command): &(u64, Bytes)| (*time, ByteVec::from(command.to_vec()));
-        Ok(Vec::from_iter(self.0.iter().map(copy)).to_bytes().into())
+        let list: Vec<(u64, ByteVec)> = self.0.iter().map(copy).collect();
+        Ok(list.to_bytes().into())
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {

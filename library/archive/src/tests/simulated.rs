@@ -222,7 +222,10 @@ impl Simulated {
     /// Returns the times of the snapshots, in hours since [`START`].
     pub fn snapshot_hours(&self) -> Vec<u64> {
         let snapshots = self.archive.bucket.snapshots(self.id).unwrap();
-        Vec::from_iter(snapshots.iter().map(|name| (name.time - START) / HOUR))
+        snapshots
+            .iter()
+            .map(|name| (name.time - START) / HOUR)
+            .collect()
     }
 
     pub fn corrupt(&self, name: &str) {

@@ -105,10 +105,9 @@ fn other_members_restore_from_first_members_timeline() {
         builder.data_dir(dir.path().join(id.to_string()))
     });
     let two = Member::start_all(builders, &archive, QUICK);
-    assert_eq!(
-        two.each_ref().map(Member::list),
-        [(); 2].map(|()| old.list().at(good))
-    );
+    for member in &two {
+        assert_eq!(member.list(), old.list().at(good));
+    }
 }
 
 #[test]
@@ -119,8 +118,9 @@ fn concurrently_created_timelines_get_increasing_revisions() {
         old.archive(command);
     }
     let mut revisions = std::thread::scope(|scope| {
-        let opening = [(); 8].map(|()| scope.spawn(|| archive.create_timeline(1, 100)));
-        opening.map(|thread| {
+        let threads: [_; 8] =
+            std::array::from_fn(|_| scope.spawn(|| archive.create_timeline(1, 100)));
+        threads.map(|thread| {
             thread
                 .join()
                 .expect("thread should not panic")

@@ -69,8 +69,9 @@ impl<M: RawStateMachine> Job<M> {
     /// no quorum.
     pub fn barrier(&self) -> Result<()> {
         let barrier = self.replica.read(|_| ());
-        let passed =
-            (self.bucket).wait(self.stopping.clone().run_until_cancelled_owned(barrier))?;
+        let passed = self
+            .bucket
+            .wait(self.stopping.clone().run_until_cancelled_owned(barrier))?;
         Ok(passed.ok_or(ArchiveError::Interrupted("the archiver is stopping"))??)
     }
 

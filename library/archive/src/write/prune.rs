@@ -10,8 +10,7 @@ use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::snapshot::Manifest;
 use crate::timeline::Timeline;
 
-/// Prunes all timelines. `newest` is the newest snapshot of
-/// `own`, and `retention` is in nanoseconds.
+/// Prunes all timelines. `newest` is the newest snapshot of `own`. `retention` is in nanoseconds.
 pub(crate) fn prune(
     bucket: &Bucket,
     own: &Timeline,
@@ -93,7 +92,8 @@ fn downtimes(bucket: &Bucket, own: TimelineId, now: u64) -> Result<Vec<Range<u64
     let (log, _) = bucket.log(own)?;
     let starts = log.iter().map(|object| object.first.from);
     // The `begin` segment has no start time.
-    let mut times = Vec::from_iter(starts.filter(|time| (1..now).contains(time)).chain([now]));
+    let mut times: Vec<u64> = starts.filter(|time| (1..now).contains(time)).collect();
+    times.push(now);
     times.sort_unstable();
     let periods = times.windows(2).map(|pair| pair[0]..pair[1]);
     Ok(periods
@@ -109,8 +109,14 @@ fn needed_snapshot(
 ) -> Result<Option<SnapshotName>> {
     let mut needed = Vec::new();
     for timeline in timelines {
-        if let Some(origin) = (timeline.origin.as_ref()).filter(|origin| origin.timeline == source)
-            && (bucket.snapshots(timeline.id)?.iter()).any(|name| name.is_inherited)
+        if let Some(origin) = timeline
+            .origin
+            .as_ref()
+            .filter(|origin| origin.timeline == source)
+            && bucket
+                .snapshots(timeline.id)?
+                .iter()
+                .any(|name| name.is_inherited)
             && bucket.end(timeline.id)?.is_some()
         {
             needed.push(origin.snapshot);
@@ -129,6 +135,7 @@ fn prune_one(
 ) -> Result<()> {
     let expired_at = now.saturating_sub(retention);
     let until = needed.map_or(expired_at, |name| name.time.min(expired_at));
+    // Thinning also runs if expiry fails.
     let expired = expire(bucket, timeline, until, now);
     expired.and(thin(bucket, timeline, now))
 }
@@ -138,7 +145,7 @@ fn prune_one(
 fn expire(bucket: &Bucket, timeline: TimelineId, until: u64, now: u64) -> Result<()> {
     let mut old = bucket.snapshots(timeline)?;
     let is_usable = |name: &&SnapshotName| name.time <= until && !name.is_inherited;
-    let usable = Vec::from_iter(old.iter().filter(is_usable).copied());
+    let usable: Vec<SnapshotName> = old.iter().filter(is_usable).copied().collect();
     let Some(retained) = newest_stable(&usable, now) else {
         return Ok(());
     };

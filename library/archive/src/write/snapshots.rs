@@ -109,7 +109,9 @@ impl Snapshots {
         let is_old = usable.is_none_or(|newest| {
             let mut interval = job.settings.snapshot_interval;
             if self.published == Some((newest, job.replica.status().applied)) {
-                interval = (job.settings.retention)
+                interval = job
+                    .settings
+                    .retention
                     .clamp(interval, interval.saturating_mul(UNCHANGED_INTERVALS_MAX));
             }
             cluster_time(&job.replica).saturating_sub(newest.time) >= duration_nanos(interval)

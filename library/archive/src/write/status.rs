@@ -45,24 +45,21 @@ impl Status {
     /// Describes everything that needs an operator's attention. The descriptions contain no details
     /// about the object store, which are in the log.
     pub fn problems(&self) -> Vec<String> {
-        let lag = self.behind_since.map(|since| {
-            let since = Utc(since);
-            format!(
+        let mut problems = Vec::new();
+        if self.corruption.is_some() {
+            let text = "the archive has missing or corrupt objects; run `archive verify`";
+            problems.push(text.to_owned());
+        }
+        if self.maintenance_error.is_some() {
+            let text = "snapshots or deletions in the archive keep failing; see this member's log";
+            problems.push(text.to_owned());
+        }
+        if let Some(since) = self.behind_since.map(Utc) {
+            problems.push(format!(
                 "the archive has been lagging since {since}; see this member's log for the cause"
-            )
-        });
-        let problems = [
-            (
-                self.corruption.is_some(),
-                "the archive has missing or corrupt objects; run `archive verify`",
-            ),
-            (
-                self.maintenance_error.is_some(),
-                "snapshots or deletions in the archive keep failing; see this member's log",
-            ),
-        ];
-        let problems = problems.into_iter().filter(|(is_present, _)| *is_present);
-        problems.map(|(_, text)| text.into()).chain(lag).collect()
+            ));
+        }
+        problems
     }
 }
 
@@ -232,10 +229,10 @@ impl Progress {
     /// Logs warnings while the archive lags. The writer thread cannot log them, because it may be
     /// blocked on a slow store.
     pub async fn warn(self: Arc<Self>) {
+        let interval = (self.tolerated_lag / LAG_TOLERANCE).max(Duration::from_millis(10));
         let mut warned_at: Option<Instant> = None;
         loop {
-            tokio::time::sleep((self.tolerated_lag / LAG_TOLERANCE).max(Duration::from_millis(10)))
-                .await;
+            tokio::time::sleep(interval).await;
             let status = self.status();
             let Some(since) = status.behind_since.filter(|_| status.is_writer) else {
                 if warned_at.take().is_some() && status.is_writer {

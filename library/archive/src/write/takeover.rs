@@ -48,7 +48,10 @@ impl<M: RawStateMachine> Job<M> {
                 Some(LogMatch::Other) => {}
             }
         }
-        fallback.map_or_else(|| Ok((self.create_timeline(&timelines)?, None)), Ok)
+        match fallback {
+            Some(found) => Ok(found),
+            None => Ok((self.create_timeline(&timelines)?, None)),
+        }
     }
 
     /// Returns the newest timeline whose last entry matches an entry that this replica has applied.

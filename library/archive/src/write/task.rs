@@ -41,9 +41,9 @@ impl<T> Task<T> {
     }
 
     pub fn wake(&self) {
-        self.thread
-            .iter()
-            .for_each(|handle| handle.thread().unpark());
+        if let Some(handle) = &self.thread {
+            handle.thread().unpark();
+        }
     }
 
     pub fn cancel(&self) {
@@ -57,6 +57,9 @@ impl<T> Drop for Task<T> {
     /// be reopened.
     fn drop(&mut self) {
         self.cancel();
-        drop(self.thread.take().map(JoinHandle::join));
+        if let Some(handle) = self.thread.take() {
+            // The panic hook has already reported a panic, and a destructor must not propagate it.
+            let _ = handle.join();
+        }
     }
 }
