@@ -37,35 +37,40 @@ async fn try_announce<M: RawStateMachine>(
     name: &str,
     port: u16,
 ) -> Option<()> {
-    // The barrier ensures that the membership is current. A witness has only the version check.
+    // The barrier ensures that the membership is current. A witness cannot read, so it relies on
+    // the version check below.
     let barrier = read_barrier(&replica()?);
     if barrier.await.is_err() {
-        return replica()?.status().stopped.map(drop);
+        let has_stopped = replica()?.status().stopped.is_some();
+        return has_stopped.then_some(());
     }
     let status = replica()?.status();
     let own = status.members.iter().find(|own| own.id == status.id)?;
-    let Some(mut ports) = ports(own) else {
+    let Some(mut ports) = parse_ports(own) else {
         tracing::warn!("cannot announce the {name} port, because the member has other metadata");
         return Some(());
     };
     if ports.insert(name, port) == Some(port) {
         return Some(());
     }
-    let pairs = ports.iter().map(|(name, port)| format!("{name}={port}"));
+    let pairs: Vec<String> = ports
+        .iter()
+        .map(|(name, port)| format!("{name}={port}"))
+        .collect();
     // The version prevents this change from overwriting a concurrent one.
-    let change = MemberChange::new().set_metadata(own.id, Vec::from_iter(pairs).join(" "));
+    let change = MemberChange::new().set_metadata(own.id, pairs.join(" "));
     let changed = replica()?.change_members(change.if_version(status.members_version));
     changed.await.ok().map(drop)
 }
 
 /// Combines the host of a member's peer address with the port that it has announced as `name`.
 pub fn announced_address(member: &Member, name: &str) -> Option<String> {
-    let port = *ports(member)?.get(name)?;
+    let port = *parse_ports(member)?.get(name)?;
     Some(format!("{}:{port}", member.address.rsplit_once(':')?.0))
 }
 
 /// Returns `None` if the metadata has another format.
-fn ports(member: &Member) -> Option<BTreeMap<&str, u16>> {
+fn parse_ports(member: &Member) -> Option<BTreeMap<&str, u16>> {
     let pairs = member.metadata.split_whitespace();
     let ports = pairs.map(|pair| {
         let (name, port) = pair.split_once('=')?;

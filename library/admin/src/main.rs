@@ -15,7 +15,11 @@ struct Arguments {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let result = Arguments::parse().command.run().await;
-    let result = result.inspect_err(|error| eprintln!("error: {error}"));
-    result.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+    match Arguments::parse().command.run().await {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("error: {error}");
+            ExitCode::FAILURE
+        }
+    }
 }

@@ -69,7 +69,9 @@ pub async fn probe_readiness<T, E: Display, F: Future<Output = Result<T, E>>>(
     status: impl Fn() -> Status,
     probe: impl Fn() -> F,
 ) -> Result<T, NotReady> {
-    NotReady::of_lifecycle(&status()).map_or(Ok(()), Err)?;
+    if let Some(reason) = NotReady::of_lifecycle(&status()) {
+        return Err(reason);
+    }
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let reason = match timeout_at(deadline, probe()).await {

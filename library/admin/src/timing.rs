@@ -11,26 +11,27 @@ use littleraft::config::Timing;
 ///
 /// Returns a message that describes the invalid value.
 pub fn check_cluster_timing(timing: Timing) -> Result<(), String> {
+    check_limits(timing).map_err(|problem| format!("{problem}; nothing was changed"))
+}
+
+fn check_limits(timing: Timing) -> Result<(), String> {
     let heartbeat = timing.heartbeat;
     let election = timing.election;
     if heartbeat < Duration::from_millis(1) || heartbeat > Duration::from_secs(60) {
         return Err(format!(
-            "heartbeat interval {heartbeat:?} is out of range (1ms to 60s); nothing was changed"
+            "heartbeat interval {heartbeat:?} is out of range (1ms to 60s)"
         ));
     }
     if election > Duration::from_secs(600) {
         return Err(format!(
-            "election timeout {election:?} is out of range (at most 600s); nothing was changed"
+            "election timeout {election:?} is out of range (at most 600s)"
         ));
     }
     if election < 5 * heartbeat {
         return Err(format!(
             "the election timeout {election:?} must be at least five times the heartbeat interval \
-             {heartbeat:?}, so that a lost heartbeat does not trigger an election; nothing was \
-             changed"
+             {heartbeat:?}, so that a lost heartbeat does not trigger an election"
         ));
     }
-    timing
-        .check()
-        .map_err(|error| format!("{error}; nothing was changed"))
+    timing.check().map_err(|error| error.to_string())
 }

@@ -12,7 +12,7 @@ pub fn read_tokens(path: impl AsRef<Path>) -> io::Result<Vec<String>> {
     let text = fs::read_to_string(&path)
         .map_err(|error| io::Error::new(error.kind(), format!("cannot read {shown}: {error}")))?;
     let tokens = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let tokens = Vec::from_iter(tokens.map(str::to_owned));
+    let tokens: Vec<String> = tokens.map(str::to_owned).collect();
     if tokens.is_empty() {
         return Err(io::Error::other(format!("{shown} contains no token")));
     }

@@ -30,7 +30,7 @@ pub(super) async fn save(client: &Client, path: &Path, output: Output) -> Result
     let mut file = NamedTempFile::new_in(work_dir.path())?;
     download(client, &mut file).await?;
     file.as_file().sync_all()?;
-    let backup = verify(file.path()).map_err(unusable(path))?;
+    let backup = verify(file.path()).map_err(backup_error(path))?;
     fs::rename(file.path(), path)?;
     RealDisk.sync_dir(&dir)?;
 
@@ -60,7 +60,7 @@ pub(super) fn verify(path: &Path) -> io::Result<Backup> {
     Backup::verify(progress("verifying").wrap_read(File::open(path)?))
 }
 
-pub(super) fn unusable(path: &Path) -> impl FnOnce(io::Error) -> Error {
+pub(super) fn backup_error(path: &Path) -> impl FnOnce(io::Error) -> Error {
     let path = path.into();
     |source| Error::Backup { path, source }
 }

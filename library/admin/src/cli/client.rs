@@ -59,12 +59,10 @@ pub struct TlsArgs {
 
 impl TlsArgs {
     fn tls(&self) -> Option<Tls> {
-        let (own, key) = self
-            .peer_cert_file
-            .as_ref()
-            .zip(self.peer_key_file.as_ref())?;
+        let certificate = self.peer_cert_file.as_ref()?;
+        let key = self.peer_key_file.as_ref()?;
         let authorities = self.peer_trusted_ca_file.as_ref()?;
-        Some(Tls::from_files(own, key, authorities))
+        Some(Tls::from_files(certificate, key, authorities))
     }
 }
 
@@ -84,8 +82,10 @@ impl Target {
     /// # Errors
     /// Returns the same errors as [`connect`](Self::connect).
     pub async fn connect_with(&self, tls: Option<Tls>) -> Result<Client, Error> {
-        let tokens = self.admin_token_file.as_ref().map(read_tokens);
-        let token = tokens.transpose()?.into_iter().flatten().next();
+        let token = match &self.admin_token_file {
+            Some(path) => read_tokens(path)?.into_iter().next(),
+            None => None,
+        };
         let http = Http { tls, token };
         let addresses = self.endpoints.iter();
         let probes = addresses.map(|address| Endpoint::probe(&http, address));
@@ -97,6 +97,7 @@ impl Target {
                 Err(error) => errors.push(error),
             }
         }
+        // Prefer a replica that has a leader, then one that is not a witness, then a healthy one.
         endpoints.sort_by_key(|Endpoint { report, .. }| {
             let has_problem = report.problem.is_some();
             (report.leader.is_none(), report.is_witness, has_problem)
@@ -116,11 +117,11 @@ fn check_one_cluster(endpoints: &[Endpoint]) -> Result<(), Error> {
     let mut running = endpoints
         .iter()
         .filter(|endpoint| endpoint.report.leader.is_some());
-    let first = running.next();
-    let other = first
-        .and_then(|first| running.find(|endpoint| endpoint.report.cluster != first.report.cluster));
-    match first.zip(other) {
-        Some((first, other)) => Err(Error::SeveralClusters(
+    let Some(first) = running.next() else {
+        return Ok(());
+    };
+    match running.find(|endpoint| endpoint.report.cluster != first.report.cluster) {
+        Some(other) => Err(Error::SeveralClusters(
             first.address.clone(),
             other.address.clone(),
         )),
@@ -166,7 +167,8 @@ impl Client {
         body: &impl Serialize,
     ) -> Result<T, Error> {
         let body = serde_json::to_string(body).map_err(std::io::Error::from)?;
-        match async { parse(self.open(path, Some(body)).await?).await }.await {
+        let request = async { parse(self.open(path, Some(body)).await?).await };
+        match request.await {
             Err(RequestError::Lost(reason)) => Err(Error::Unknown(reason)),
             result => Ok(result?),
         }
@@ -209,7 +211,7 @@ impl Client {
         })
     }
 
-    /// Sends a request until it has an effect or its time is over, and returns the response body.
+    /// Sends a request until it has an effect or the deadline passes, and returns the response.
     pub(super) async fn open(
         &self,
         path: &str,

@@ -65,13 +65,13 @@ impl MemberCommand {
         let members: Vec<Member> = match self.clone().into_change() {
             None => client.current_report().await?.members,
             Some(change @ Change::Remove { id }) => {
-                let other = avoid(client, ReplicaId(id)).await;
+                let other = connect_to_other(client, ReplicaId(id)).await;
                 let client = other.as_ref().unwrap_or(client);
                 client.post("/members", &change).await?
             }
             Some(change) => client.post("/members", &change).await?,
         };
-        let rows = Vec::from_iter(members.iter().map(describe));
+        let rows: Vec<Value> = members.iter().map(describe).collect();
         let text = match self {
             Self::List => table(&["id", "address", "role", "priority"], &rows),
             Self::Add(new) => new.next_step(&members, None),
@@ -81,7 +81,8 @@ impl MemberCommand {
                 new.next_step(&members, Some(ReplicaId(*old)))
             ),
             Self::Update(MemberArg { member }) => {
-                format!("set the address of replica {} to {}", member.0, member.1)
+                let (id, address) = member;
+                format!("set the address of replica {id} to {address}")
             }
             Self::SetPriority { id, priority } => {
                 format!("set the priority of replica {id} to {priority}")
@@ -112,11 +113,15 @@ impl MemberCommand {
 impl MemberArg {
     fn next_step(&self, members: &[Member], replaced: Option<ReplicaId>) -> String {
         let (id, address) = &self.member;
-        let mut voters = Vec::from_iter(members.iter().filter(|old| old.role == Some(Role::Voter)));
+        let mut voters: Vec<&Member> = members
+            .iter()
+            .filter(|member| member.role == Some(Role::Voter))
+            .collect();
         if voters.len() > 1 {
             voters.retain(|voter| Some(voter.id) != replaced);
         }
-        let join = Vec::from_iter(voters.iter().map(|voter| voter.address.as_str())).join(",");
+        let addresses: Vec<&str> = voters.iter().map(|voter| voter.address.as_str()).collect();
+        let join = addresses.join(",");
         format!(
             "added replica {id}; start it at {address} with an empty data directory, and let it \
              join {join}"
@@ -136,12 +141,16 @@ pub(super) fn describe(member: &Member) -> Value {
 
 /// Returns a client for another replica if `client` uses `removed`, because a removed replica may
 /// exit before it has responded.
-async fn avoid(client: &Client, removed: ReplicaId) -> Option<Client> {
-    let report = Some(client.report()).filter(|report| report.id == removed)?;
+async fn connect_to_other(client: &Client, removed: ReplicaId) -> Option<Client> {
+    let report = client.report();
+    if report.id != removed {
+        return None;
+    }
     for member in report.members.iter().filter(|member| member.id != removed) {
-        match client.connect_to(member).await {
-            Ok(other) if other.report().leader.is_some() => return Some(other),
-            _ => {}
+        if let Ok(other) = client.connect_to(member).await
+            && other.report().leader.is_some()
+        {
+            return Some(other);
         }
     }
     None

@@ -39,7 +39,8 @@ pub(super) fn table(columns: &[&str], rows: &[Value]) -> String {
             *line += &format!("{cell:width$}  ");
         }
     }
-    Vec::from_iter(lines.iter().map(|line| line.trim_end())).join("\n")
+    let lines: Vec<&str> = lines.iter().map(|line| line.trim_end()).collect();
+    lines.join("\n")
 }
 
 /// Returns a progress indicator that counts bytes. It is shown only in a terminal, and is cleared

@@ -55,14 +55,21 @@ pub(crate) fn exit_code_on_signal() -> std::io::Result<impl Future<Output = i32>
     })
 }
 
-/// Locks a directory until the result is dropped. Windows cannot open directories.
+/// Locks a directory against concurrent restores, until the returned file is dropped. Returns
+/// `None` if the directory cannot be locked on this platform or file system.
 pub(crate) fn lock_dir(dir: &std::path::Path) -> std::io::Result<Option<std::fs::File>> {
-    let file = cfg!(unix).then(|| std::fs::File::open(dir)).transpose()?;
-    match file.as_ref().map(fs4::FileExt::try_lock) {
-        Some(Err(fs4::TryLockError::WouldBlock)) => {
+    // `File::open` cannot open a directory on Windows.
+    if !cfg!(unix) {
+        return Ok(None);
+    }
+    let file = std::fs::File::open(dir)?;
+    match fs4::FileExt::try_lock(&file) {
+        Ok(()) => Ok(Some(file)),
+        Err(fs4::TryLockError::WouldBlock) => {
             Err(std::io::Error::other("another process is using it"))
         }
-        // Without support for locks, the replica will refuse to start with a better message.
-        _ => Ok(file),
+        // A restore must also work on a file system such as NFS, which grants exclusive locks only
+        // on files that are open for writing, and therefore never on a directory.
+        Err(fs4::TryLockError::Error(_)) => Ok(None),
     }
 }

@@ -102,7 +102,7 @@ pub fn describe_survivor(
     };
     let members = survivor.membership.members.iter();
     let members: Vec<String> = members
-        .map(|entry| member(entry, survivor, format_id))
+        .map(|entry| describe_member(entry, survivor, format_id))
         .collect();
     format!(
         "replica {replica} in {}, of cluster {cluster:x}\n  \
@@ -156,11 +156,15 @@ fn describe_position(position: LogId) -> String {
     format!("index {} of term {}", position.index, position.term)
 }
 
-fn member(member: &Member, survivor: &Survivor, format_id: fn(ReplicaId) -> String) -> String {
-    let own = match (member.id == survivor.replica, member.witness) {
+fn describe_member(
+    member: &Member,
+    survivor: &Survivor,
+    format_id: fn(ReplicaId) -> String,
+) -> String {
+    let note = match (member.id == survivor.replica, member.witness) {
         (true, _) => " (this member)",
         (false, true) => " (witness)",
         (false, false) => "",
     };
-    format!("{} {}{own}", format_id(member.id), member.address)
+    format!("{} {}{note}", format_id(member.id), member.address)
 }

@@ -12,7 +12,7 @@ use littleraft_tools::backup::Backup;
 use littleraft_tools::restore::Restoration;
 use serde_json::json;
 
-use super::backup::{unusable, verify};
+use super::backup::{backup_error, verify};
 use super::member::parse_member;
 use super::output::{Output, progress};
 use super::recover::NEXT_STEPS;
@@ -79,7 +79,7 @@ impl RestoreArgs {
         fill: impl FnOnce(&Backup, &Path) -> Result<u64, Error>,
     ) -> Result<(), Error> {
         self.check_members()?;
-        let backup = verify(&self.backup).map_err(unusable(&self.backup))?;
+        let backup = verify(&self.backup).map_err(backup_error(&self.backup))?;
         let cluster = Staging::new(&self.data_dir).restore(false, |dir| fill(&backup, dir))?;
 
         let id = self.id;

@@ -83,12 +83,8 @@ impl<'a> Staging<'a> {
         }
         self.check_unused()?;
         if is_dry_run {
-            return fill(
-                &WorkDir::near(self.data_dir)
-                    .map_err(failed)?
-                    .path()
-                    .join("data"),
-            );
+            let work_dir = WorkDir::near(self.data_dir).map_err(failed)?;
+            return fill(&work_dir.path().join("data"));
         }
         littleraft_tools::preserve_owner(self.data_dir, || {
             // Declared first, so that the lock is held until a failed restore has been removed.
@@ -165,7 +161,10 @@ impl<'a> Staging<'a> {
             fs::remove_dir(&self.complete)?;
         }
         // The removal fails if there is no restore, or an uncommitted one.
-        fs::remove_dir(&self.root).map_or(Ok(()), |()| sync_dir(self.data_dir))
+        if fs::remove_dir(&self.root).is_ok() {
+            sync_dir(self.data_dir)?;
+        }
+        Ok(())
     }
 
     fn target(&self) -> PathBuf {

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io, mem, process, thread};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::runtime::Builder;
 
 use super::platform;
@@ -59,7 +59,7 @@ impl WorkDir {
     /// # Errors
     /// Returns an error if `create` fails or the signal handler cannot be installed.
     pub fn create(create: impl FnOnce() -> io::Result<PathBuf>) -> io::Result<Self> {
-        let mut registry = registry();
+        let mut registry = REGISTRY.lock();
         if !registry.is_listening {
             listen()?;
             registry.is_listening = true;
@@ -76,31 +76,31 @@ impl WorkDir {
 
     /// Keeps the directory, and returns its path.
     pub fn keep(mut self) -> PathBuf {
-        registry().paths.retain(|path| *path != self.0);
+        REGISTRY.lock().paths.retain(|path| *path != self.0);
         mem::take(&mut self.0)
     }
 }
 
 impl Drop for WorkDir {
     fn drop(&mut self) {
-        let paths = &mut registry().paths;
+        let paths = &mut REGISTRY.lock().paths;
         if let Some(at) = paths.iter().position(|path| *path == self.0) {
             remove(&paths.swap_remove(at));
         }
     }
 }
 
-fn registry() -> MutexGuard<'static, Registry> {
-    REGISTRY.lock()
-}
-
 fn remove(path: &Path) {
-    let mut attempts = (0..REMOVAL_ATTEMPTS).map(|_| match fs::remove_dir_all(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    });
-    if !attempts.any(|removed| removed.is_ok()) {
-        tracing::warn!("cannot remove {}, which may contain data", path.display());
+    for attempt in 1..=REMOVAL_ATTEMPTS {
+        match fs::remove_dir_all(path) {
+            Ok(()) => return,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return,
+            Err(error) if attempt == REMOVAL_ATTEMPTS => {
+                let path = path.display();
+                tracing::warn!("cannot remove {path}, which may contain data: {error}");
+            }
+            Err(_) => {}
+        }
     }
 }
 
@@ -114,7 +114,7 @@ fn listen() -> io::Result<()> {
         let code = runtime.block_on(signal);
         // Hold the lock until the process exits, so that no other thread can create or keep a
         // directory after the cleanup.
-        let registry = registry();
+        let registry = REGISTRY.lock();
         registry.paths.iter().for_each(|path| remove(path));
         #[allow(clippy::exit, reason = "the signal requests termination")]
         process::exit(code);

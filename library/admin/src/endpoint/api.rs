@@ -22,7 +22,7 @@ use crate::protocol::{CHANGE_TIMEOUT, Change, Report};
 use crate::ready::read_barrier;
 use crate::timing::check_cluster_timing;
 
-/// It is well below the time that the command-line tool waits for a status.
+/// The timeout of the read in `/status`. It is well below the command-line tool's own timeout.
 const STATUS_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 type ApiResult<T> = Result<Json<T>, ApiError>;
@@ -39,23 +39,32 @@ pub(super) fn routes<M: RawStateMachine>(replica: WeakReplica<M>) -> Router {
 /// The response to a failed administrative request. [Your own routes](super::Admin::routes) can
 /// return it too.
 #[derive(Debug)]
-pub struct ApiError(StatusCode, String);
+pub struct ApiError {
+    status: StatusCode,
+    message: String,
+}
 
 impl ApiError {
     /// The request had no effect, so the command-line tool retries it. The status code is 503.
     pub fn unavailable(reason: impl Display) -> Self {
-        Self(StatusCode::SERVICE_UNAVAILABLE, reason.to_string())
+        Self {
+            status: StatusCode::SERVICE_UNAVAILABLE,
+            message: reason.to_string(),
+        }
     }
 
     /// The request was rejected, or its outcome is unknown. The status code is 409.
     pub fn failed(reason: impl Display) -> Self {
-        Self(StatusCode::CONFLICT, reason.to_string())
+        Self {
+            status: StatusCode::CONFLICT,
+            message: reason.to_string(),
+        }
     }
 }
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        (self.0, self.1).into_response()
+        (self.status, self.message).into_response()
     }
 }
 
@@ -91,7 +100,7 @@ impl From<ReadError> for ApiError {
     }
 }
 
-pub(super) fn running<M: RawStateMachine>(
+pub(super) fn upgrade<M: RawStateMachine>(
     replica: &WeakReplica<M>,
 ) -> Result<Replica<M>, ApiError> {
     let replica = replica.upgrade();
@@ -100,9 +109,9 @@ pub(super) fn running<M: RawStateMachine>(
 
 /// A replica counts as healthy only if it can serve a read, so that scripts can wait for it.
 async fn status<M: RawStateMachine>(State(replica): State<WeakReplica<M>>) -> ApiResult<Report> {
-    let mut report = Report::new(&running(&replica)?.status());
+    let mut report = Report::new(&upgrade(&replica)?.status());
     if report.problem.is_none() {
-        let barrier = timeout(STATUS_READ_TIMEOUT, read_barrier(&running(&replica)?));
+        let barrier = timeout(STATUS_READ_TIMEOUT, read_barrier(&upgrade(&replica)?));
         if !matches!(barrier.await, Ok(Ok(()))) {
             report.problem = Some("cannot serve a read: lagging, or without a quorum".into());
         }
@@ -114,9 +123,9 @@ async fn status<M: RawStateMachine>(State(replica): State<WeakReplica<M>>) -> Ap
 async fn current_status<M: RawStateMachine>(
     State(replica): State<WeakReplica<M>>,
 ) -> ApiResult<Report> {
-    let barrier = read_barrier(&running(&replica)?);
+    let barrier = read_barrier(&upgrade(&replica)?);
     barrier.await?;
-    Ok(Json(Report::new(&running(&replica)?.status())))
+    Ok(Json(Report::new(&upgrade(&replica)?.status())))
 }
 
 async fn change_members<M: RawStateMachine>(
@@ -131,7 +140,7 @@ async fn change_members<M: RawStateMachine>(
         Change::SetPriority { id, priority } => MemberChange::new().set_priority(id, priority),
     };
     let change = change.no_wait_for_promotion().timeout(CHANGE_TIMEOUT);
-    let changed = running(&replica)?.change_members(change);
+    let changed = upgrade(&replica)?.change_members(change);
     Ok(Json(changed.await?.members))
 }
 
@@ -139,7 +148,7 @@ async fn move_leader<M: RawStateMachine>(
     State(replica): State<WeakReplica<M>>,
     Json(to): Json<ReplicaId>,
 ) -> ApiResult<ReplicaId> {
-    let transfer = running(&replica)?.transfer_leadership(Some(to));
+    let transfer = upgrade(&replica)?.transfer_leadership(Some(to));
     match transfer.await {
         Ok(leader) => Ok(Json(leader)),
         Err(error @ TransferError::Unavailable(_)) => Err(ApiError::unavailable(error)),
@@ -153,7 +162,7 @@ async fn set_timing<M: RawStateMachine>(
     Json(timing): Json<Timing>,
 ) -> ApiResult<Timing> {
     check_cluster_timing(timing).map_err(ApiError::failed)?;
-    let changed = running(&replica)?.set_timing(timing);
+    let changed = upgrade(&replica)?.set_timing(timing);
     changed.await?;
     Ok(Json(timing))
 }

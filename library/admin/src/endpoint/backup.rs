@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
 
-use super::api::{ApiError, running};
+use super::api::{ApiError, upgrade};
 use crate::protocol::STALL_TIMEOUT;
 
 const CHUNK_BYTES: usize = 64 << 10;
@@ -32,7 +32,7 @@ async fn backup<M: RawStateMachine>(
 ) -> Result<Body, ApiError> {
     let permit = permits.try_acquire_owned();
     let permit = permit.map_err(|_| ApiError::unavailable("another backup is in progress"))?;
-    let mut backup = take_backup(&running(&replica)?).await?;
+    let mut backup = take_backup(&upgrade(&replica)?).await?;
     let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS_MAX);
     let writing = spawn_blocking(move || {
         let _permit = permit;

@@ -10,7 +10,7 @@ use littleraft::request::WeakReplica;
 use prometheus::{Registry, TEXT_FORMAT, TextEncoder};
 
 use super::Stopped;
-use super::api::{ApiError, running};
+use super::api::{ApiError, upgrade};
 use crate::ready::{probe_readiness, read_barrier};
 
 pub(super) fn routes<M: RawStateMachine>(
@@ -28,8 +28,7 @@ pub(super) fn routes<M: RawStateMachine>(
 /// its peers.
 async fn health(State(stopped): State<Stopped>) -> Result<&'static str, ApiError> {
     match stopped.has_changed() {
-        Ok(false) => Ok("ok
-"),
+        Ok(false) => Ok("ok\n"),
         // The reason is omitted, because it may quote the application's data.
         _ => Err(ApiError::unavailable("the replica has stopped")),
     }
@@ -38,7 +37,7 @@ async fn health(State(stopped): State<Stopped>) -> Result<&'static str, ApiError
 async fn ready<M: RawStateMachine>(
     State(replica): State<WeakReplica<M>>,
 ) -> Result<&'static str, ApiError> {
-    let replica = running(&replica)?;
+    let replica = upgrade(&replica)?;
     let probe = probe_readiness(|| replica.status(), || read_barrier(&replica));
     probe
         .await

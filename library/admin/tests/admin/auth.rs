@@ -34,6 +34,20 @@ const DASHBOARD: [&str; 6] = [
     "/dashboard/reports",
 ];
 
+/// Where the admin endpoint is served.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Mount {
+    OwnPort,
+    Nested,
+}
+
+/// Whether the replica has a cluster.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Phase {
+    Running,
+    Joining,
+}
+
 /// A replica whose endpoint has a route of the application.
 pub struct Service {
     pub node: Node<Counter>,
@@ -44,7 +58,9 @@ pub struct Service {
 }
 
 impl Service {
-    pub fn start(admin: Admin, is_nested: bool, is_joining: bool) -> Self {
+    pub fn start(admin: Admin, mount: Mount, phase: Phase) -> Self {
+        let is_nested = mount == Mount::Nested;
+        let is_joining = phase == Phase::Joining;
         let hosts = Hosts::new();
         let application_requests = Arc::<AtomicUsize>::default();
         let requests = Arc::clone(&application_requests);
@@ -139,8 +155,8 @@ fn basic(password: &str) -> String {
     format!("Basic {credentials}")
 }
 
-fn check_token_is_required(is_nested: bool, is_joining: bool) {
-    let service = Service::start(admin().tokens(["", "second"]), is_nested, is_joining);
+fn check_token_is_required(mount: Mount, phase: Phase) {
+    let service = Service::start(admin().tokens(["", "second"]), mount, phase);
     service.assert_rejects(&service.client(), Some(401));
     let wrong = basic("wrong");
     let empty = basic("");
@@ -156,27 +172,27 @@ fn check_token_is_required(is_nested: bool, is_joining: bool) {
 
 #[test]
 fn own_port_requires_a_token() {
-    check_token_is_required(false, false);
+    check_token_is_required(Mount::OwnPort, Phase::Running);
 }
 
 #[test]
 fn own_port_requires_a_token_while_joining() {
-    check_token_is_required(false, true);
+    check_token_is_required(Mount::OwnPort, Phase::Joining);
 }
 
 #[test]
 fn nested_router_requires_a_token() {
-    check_token_is_required(true, false);
+    check_token_is_required(Mount::Nested, Phase::Running);
 }
 
 #[test]
 fn nested_router_requires_a_token_while_joining() {
-    check_token_is_required(true, true);
+    check_token_is_required(Mount::Nested, Phase::Joining);
 }
 
 #[test]
 fn password_opens_only_the_dashboard() {
-    let service = Service::start(admin(), false, false);
+    let service = Service::start(admin(), Mount::OwnPort, Phase::Running);
     let browser = service.client().with_authorization(&basic(TOKEN));
     assert_serves_dashboard(&browser);
     for (method, path, body) in API {
@@ -202,10 +218,10 @@ fn endpoint_without_credentials_refuses_to_start() {
 
 #[test]
 fn opting_out_does_not_disable_tokens() {
-    for is_nested in [false, true] {
-        let open = Service::start(Admin::new().allow_unauthenticated(), is_nested, false);
+    for mount in [Mount::OwnPort, Mount::Nested] {
+        let open = Service::start(Admin::new().allow_unauthenticated(), mount, Phase::Running);
         open.assert_accepts(&open.client());
-        let closed = Service::start(admin().allow_unauthenticated(), is_nested, false);
+        let closed = Service::start(admin().allow_unauthenticated(), mount, Phase::Running);
         closed.assert_rejects(&closed.client(), Some(401));
     }
 }
@@ -224,9 +240,9 @@ fn token_file_must_contain_a_token() {
 #[test]
 fn application_fallback_is_not_exposed() {
     let with_fallback = || Router::new().fallback("private");
-    for is_nested in [false, true] {
+    for mount in [Mount::OwnPort, Mount::Nested] {
         let routes = with_fallback().nest("/inner", with_fallback());
-        let service = Service::start(admin().routes(routes), is_nested, true);
+        let service = Service::start(admin().routes(routes), mount, Phase::Joining);
         for path in ["/unknown", "/inner", "/inner/unknown"] {
             assert_eq!(service.client().get(path).code, 404, "{path}");
         }
@@ -245,7 +261,11 @@ fn merged_router_leaves_other_routes_unprotected() {
 
 #[test]
 fn command_reports_a_wrong_token() {
-    let service = Service::start(Admin::new().tokens(["other"]), false, false);
+    let service = Service::start(
+        Admin::new().tokens(["other"]),
+        Mount::OwnPort,
+        Phase::Running,
+    );
     let outcome = service.hosts.run_at(&service.node, "member list");
     outcome.assert_fails("missing or invalid admin token");
 }

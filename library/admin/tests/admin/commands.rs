@@ -7,7 +7,7 @@ use littleraft_admin::{announce_port, announced_address};
 use littleraft_test_support::{until, until_some};
 use serde_json::{Value, json};
 
-use crate::auth::Service;
+use crate::auth::{Mount, Phase, Service};
 use crate::fixture::http::runtime;
 use crate::fixture::machines::Counter;
 use crate::fixture::{Hosts, Node, address, admin, assert_contains, pin_leader, settle, wait};
@@ -18,7 +18,8 @@ fn column(output: &Value, name: &str) -> Vec<Value> {
 }
 
 fn ids(node: &Node<Counter>) -> Vec<u64> {
-    Vec::from_iter(node.status().members.iter().map(|member| member.id.0))
+    let members = node.status().members;
+    members.iter().map(|member| member.id.0).collect()
 }
 
 /// Returns the health of each member, from a `status` command that must fail.
@@ -26,7 +27,10 @@ fn health(hosts: &Hosts, endpoints: &str) -> Vec<String> {
     let outcome = hosts.run(&format!("status --json --endpoints {endpoints}"));
     outcome.assert_fails("replicas are healthy");
     let health = column(&serde_json::from_str(&outcome.stdout()).unwrap(), "health");
-    Vec::from_iter(health.iter().map(|text| text.as_str().unwrap().into()))
+    health
+        .iter()
+        .map(|text| text.as_str().unwrap().to_owned())
+        .collect()
 }
 
 #[test]
@@ -44,7 +48,7 @@ fn status_finds_all_members_from_one_endpoint() {
     assert_eq!(column(&status, "role"), roles);
 
     let text = hosts.healthy_status(follower, "").text();
-    let lines = Vec::from_iter(text.lines());
+    let lines: Vec<&str> = text.lines().collect();
     let header = "ID  ADDRESS      ROLE    TERM  COMMITTED  APPLIED  HEALTH";
     assert_eq!((lines[0], lines.len()), (header, 4));
     assert!(lines[2].starts_with("2   127.0.0.1:2  ") && lines[2].ends_with("  ok"));
@@ -124,7 +128,7 @@ fn status_shows_a_moved_member_until_it_is_updated() {
 
 #[test]
 fn commands_reach_a_nested_router() {
-    let service = Service::start(admin(), true, false);
+    let service = Service::start(admin(), Mount::Nested, Phase::Running);
     let hosts = &service.hosts;
     let node = &service.node;
     assert_contains(&hosts.healthy_status(node, "").text(), "leader");

@@ -66,23 +66,16 @@ fn stalled_connections_block_neither_a_probe_nor_a_stream() {
     // Unlike a silent connection, a stalled request gets a response if it times out.
     let stall = |_| {
         let mut stream = TcpStream::connect(&endpoint).unwrap();
-        let headers = "Content-Type: application/json
-Content-Length: 1";
-        let request = format!(
-            "POST /leader HTTP/1.1
-Authorization: Bearer {TOKEN}
-"
+        let head = format!(
+            "POST /leader HTTP/1.1\r\n\
+             Authorization: Bearer {TOKEN}\r\n\
+             Content-Type: application/json\r\n\
+             Content-Length: 1\r\n\r\n"
         );
-        write!(
-            stream,
-            "{request}{headers}
-
-"
-        )
-        .unwrap();
+        stream.write_all(head.as_bytes()).unwrap();
         stream
     };
-    let mut stalled = Vec::from_iter((0..200).map(stall));
+    let mut stalled: Vec<_> = (0..200).map(stall).collect();
     assert_eq!(client.get("/health").code, 200);
     let response = stalled[0].read(&mut [0]);
     assert!(!matches!(response, Ok(1)), "the oldest connection was kept");

@@ -70,7 +70,7 @@ fn log_size_and_snapshots_follow_a_compaction() {
     let mut hosts = Hosts::new();
     hosts.config.retained_entries = Some(0);
     let [first] = hosts.cluster::<Counter, 1>();
-    let proposals = Vec::from_iter((0..1_000).map(|_| first.propose(1)));
+    let proposals: Vec<_> = (0..1_000).map(|_| first.propose(1)).collect();
     proposals.into_iter().for_each(wait);
     let grown = await_value(&first, "log_size_bytes", |bytes| bytes > 5_000.0);
     assert!(value(&first, "applied_index") > 500.0);

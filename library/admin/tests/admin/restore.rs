@@ -16,7 +16,9 @@ const TOTAL: u64 = 42;
 
 /// Returns the command that restores `file` as one of `count` members.
 pub fn restore(id: u64, count: u64) -> String {
-    let members = Vec::from_iter((1..=count).map(|id| format!("{id}={}", address(id))));
+    let members: Vec<_> = (1..=count)
+        .map(|id| format!("{id}={}", address(id)))
+        .collect();
     let members = members.join(",");
     format!("restore file --data-dir {id}/data --id {id} --members {members}")
 }

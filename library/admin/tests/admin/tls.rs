@@ -12,7 +12,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 
-use crate::auth::Service;
+use crate::auth::{Mount, Phase, Service};
 use crate::fixture::machines::Counter;
 use crate::fixture::{Hosts, admin, assert_contains, listen};
 
@@ -79,8 +79,12 @@ impl Certificates {
 #[test]
 fn certificate_is_required() {
     let files = Certificates::new();
-    for is_joining in [false, true] {
-        let service = Service::start(Admin::new().tls(files.tls("trusted")), false, is_joining);
+    for phase in [Phase::Running, Phase::Joining] {
+        let service = Service::start(
+            Admin::new().tls(files.tls("trusted")),
+            Mount::OwnPort,
+            phase,
+        );
         let client = |tls| service.client().with_tls(tls);
         service.assert_rejects(&service.client(), Some(401));
         service.assert_rejects(&client(files.anonymous_client()), None);
@@ -93,8 +97,8 @@ fn certificate_is_required() {
 #[test]
 fn token_and_certificate_are_both_required() {
     let files = Certificates::new();
-    for is_joining in [false, true] {
-        let service = Service::start(admin().tls(files.tls("trusted")), false, is_joining);
+    for phase in [Phase::Running, Phase::Joining] {
+        let service = Service::start(admin().tls(files.tls("trusted")), Mount::OwnPort, phase);
         let with_token = || service.client().with_token();
         service.assert_rejects(&with_token(), Some(401));
         service.assert_rejects(&with_token().with_tls(files.anonymous_client()), None);
@@ -111,14 +115,18 @@ fn token_and_certificate_are_both_required() {
 #[test]
 fn anonymous_tls_client_needs_a_configured_token() {
     let files = Certificates::new();
-    for is_joining in [false, true] {
-        let service = Service::start(Admin::new().tls(files.optional_tls()), false, is_joining);
+    for phase in [Phase::Running, Phase::Joining] {
+        let service = Service::start(
+            Admin::new().tls(files.optional_tls()),
+            Mount::OwnPort,
+            phase,
+        );
         let anonymous = service.client().with_tls(files.anonymous_client());
         service.assert_serves_probes(&anonymous);
         service.assert_rejects(&anonymous.with_token(), Some(401));
         service.assert_accepts(&service.client().with_tls(files.client("trusted")));
 
-        let service = Service::start(admin().tls(files.optional_tls()), false, is_joining);
+        let service = Service::start(admin().tls(files.optional_tls()), Mount::OwnPort, phase);
         let anonymous = service.client().with_tls(files.anonymous_client());
         service.assert_rejects(&anonymous, Some(401));
         service.assert_accepts(&anonymous.with_token());
@@ -146,7 +154,11 @@ fn unusable_certificate_prevents_the_start() {
 #[test]
 fn command_presents_its_certificate_and_verifies_the_replica() {
     let files = Certificates::new();
-    let service = Service::start(admin().tls(files.tls("trusted")), false, false);
+    let service = Service::start(
+        admin().tls(files.tls("trusted")),
+        Mount::OwnPort,
+        Phase::Running,
+    );
     let hosts = &service.hosts;
     let node = &service.node;
     for name in ["trusted", "trusted.ca", "foreign", "foreign.ca"] {
