@@ -193,11 +193,8 @@ impl WallClock {
             let either_offset = [from.cluster_at(wall), to.cluster_at(wall)];
             if is_steady(from, to) {
                 if is_between {
-                    exact.push(interpolate(
-                        wall,
-                        [from.wall, to.wall],
-                        [from.cluster, to.cluster],
-                    ));
+                    let walls = [from.wall, to.wall];
+                    exact.push(interpolate(wall, walls, [from.cluster, to.cluster]));
                 }
             } else if is_near_jump(wall, from, to) {
                 near_jump.extend(either_offset);

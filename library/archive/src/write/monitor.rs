@@ -152,11 +152,8 @@ impl<M: RawStateMachine> Monitor<M> {
     }
 
     fn is_archived(&self, index: u64) -> bool {
-        index
-            <= self
-                .known
-                .as_ref()
-                .map_or(0, |(_, end)| end.last.position.index)
+        let end = self.known.as_ref().map(|(_, end)| end);
+        index <= end.map_or(0, |end| end.last.position.index)
     }
 
     /// Reads the known timeline forward until it covers `index`. This takes three requests, or one

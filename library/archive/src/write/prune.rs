@@ -109,10 +109,8 @@ fn needed_snapshot(
 ) -> Result<Option<SnapshotName>> {
     let mut needed = Vec::new();
     for timeline in timelines {
-        if let Some(origin) = timeline
-            .origin
-            .as_ref()
-            .filter(|origin| origin.timeline == source)
+        if let Some(origin) = &timeline.origin
+            && origin.timeline == source
             && bucket
                 .snapshots(timeline.id)?
                 .iter()

@@ -79,15 +79,12 @@ impl Snapshots {
             _ => return,
         };
         self.next = next.unwrap_or_else(|error| {
-            let backoff = self
-                .failed
-                .map_or(job.lag_multiple(BACKOFF_MIN_FACTOR), |(_, backoff)| {
-                    backoff.saturating_mul(2)
-                });
-            self.failed = Some((
-                Instant::now(),
-                backoff.min(job.lag_multiple(BACKOFF_MAX_FACTOR)),
-            ));
+            let backoff = match self.failed {
+                Some((_, previous)) => previous.saturating_mul(2),
+                None => job.lag_multiple(BACKOFF_MIN_FACTOR),
+            };
+            let backoff = backoff.min(job.lag_multiple(BACKOFF_MAX_FACTOR));
+            self.failed = Some((Instant::now(), backoff));
             tracing::warn!("cannot archive a snapshot, retrying: {error}");
             job.progress.record_error(&error);
             job.progress.record_result(Work::Snapshot, Some(&error));
