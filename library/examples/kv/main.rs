@@ -12,6 +12,8 @@
 //! ```
 
 mod store;
+#[cfg(test)]
+mod tests;
 mod transport;
 
 use std::collections::BTreeMap;

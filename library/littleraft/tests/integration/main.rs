@@ -10,7 +10,6 @@ mod bad_input;
 mod bootstrap;
 mod callbacks;
 mod conformance;
-mod conformance_kv;
 mod conformance_suites;
 mod copied_directories;
 mod corruption;

@@ -1,23 +1,42 @@
-//! Tests for the transport of the `kv` example, which the guides recommend copying.
-
-#[path = "../../../examples/kv/transport.rs"]
-mod transport;
+//! Tests for the transport: `cargo test --example kv`.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::mpsc;
+use std::time::Duration;
 
-use littleraft::Replica;
-use littleraft::config::Timing;
+use littleraft::config::{Config, Timing};
 use littleraft::disk::MemoryDisk;
 use littleraft::membership::ReplicaId;
 use littleraft::status::{Campaign, Event, RaftEvent};
 use littleraft::transport::{Cluster, Inbox, Message};
+use littleraft::{Context, Replica, StateMachine};
+use littleraft_test_support::{free_address, until_some};
+use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::runtime::{self, Handle, Runtime};
 
-use self::transport::Http;
-use crate::common::{Journal, TIMEOUT, members, test_config, until_some};
+use crate::transport::{self, Http};
+
+/// The timeout for every expected event. It only detects hangs.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Default, Serialize, Deserialize)]
+struct Counter(u64);
+
+impl StateMachine for Counter {
+    type Command = ();
+    type Response = ();
+
+    fn apply(&mut self, (): (), _: &Context) {
+        self.0 += 1;
+    }
+}
+
+/// Returns three members with unused loopback addresses.
+fn members() -> [(u64, String); 3] {
+    [1, 2, 3].map(|id| (id, free_address().to_string()))
+}
 
 /// The transport together with the application's HTTP server, which outlives it.
 struct Service {
@@ -57,9 +76,9 @@ impl Cluster for Service {
 }
 
 #[test]
-fn example_transport_passes_the_conformance_check() {
-    let members = members(3);
-    let addresses = [0, 1, 2].map(|at| members[at].1.as_str());
+fn transport_passes_the_conformance_check() {
+    let members = members();
+    let addresses = members.each_ref().map(|(_, address)| address.as_str());
     let mut processes = BTreeMap::new();
     let connect = |id: ReplicaId| {
         drop(processes.remove(&id));
@@ -71,26 +90,28 @@ fn example_transport_passes_the_conformance_check() {
 }
 
 #[test]
-fn example_transport_reports_crashed_and_unreachable_peers() {
-    let members = members(3);
+fn transport_reports_crashed_and_unreachable_peers() {
+    let members = members();
     let (services, mut processes): (Vec<_>, Vec<_>) =
         members.iter().map(|(_, address)| service(address)).unzip();
     let (sender, crashes) = mpsc::channel();
     let start = |(id, service): (u64, Service)| {
         let sender = sender.clone();
+        let mut config = Config::default();
+        config.timeout = TIMEOUT;
         let builder = Replica::builder(id)
             .members(members.clone())
             .disk(MemoryDisk::new())
             .cluster(service)
-            .config(test_config(|config| config.timeout = TIMEOUT))
+            .config(config)
             .observer(move |event| {
                 if let Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(leader))) = event {
                     let _ = sender.send(*leader);
                 }
             });
-        builder.start(Journal::default).unwrap()
+        builder.start(Counter::default).unwrap()
     };
-    let replicas = Vec::from_iter((1..).zip(services).map(start));
+    let replicas: Vec<_> = (1..).zip(services).map(start).collect();
     // With this election timeout, only a crash report starts an election.
     let timing = Timing {
         election: 2 * TIMEOUT,
