@@ -86,6 +86,7 @@ async fn serve(dir: PathBuf, id: u64, address: &str) -> Result<(), Box<dyn Error
         .merge(transport::routes(replica.inbox()));
     tokio::select! {
         served = axum::serve(listener, routes) => Ok(served?),
+        // This condition never holds, so the wait ends only with the reason for a stop.
         status = replica.status_when(|_| false) => Ok(status.map(drop)?),
     }
 }

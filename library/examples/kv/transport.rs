@@ -15,16 +15,22 @@ use littleraft::transport::{Codec, Inbox, Message, MessageClass};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-const MESSAGE_BYTES: usize = 2 << 20;
-const BATCH: usize = 32;
+const MESSAGE_BYTES_MAX: usize = 2 << 20;
+const BATCH_MESSAGES_MAX: usize = 32;
+const QUEUED_MESSAGES_MAX: usize = 256;
 
 /// Returns the route that receives messages. Anyone who can reach it controls the cluster.
 pub fn routes(inbox: Inbox) -> axum::Router {
     let deliver = axum::routing::post(|body: Bytes| async move {
-        let batch = Vec::<Message>::from_bytes(body).or(Err(StatusCode::BAD_REQUEST));
-        batch.map(|batch| batch.into_iter().for_each(|message| inbox.deliver(message)))
+        let Ok(batch) = Vec::<Message>::from_bytes(body) else {
+            return StatusCode::BAD_REQUEST;
+        };
+        for message in batch {
+            inbox.deliver(message);
+        }
+        StatusCode::OK
     });
-    let limit = DefaultBodyLimit::max((BATCH + 1) * MESSAGE_BYTES);
+    let limit = DefaultBodyLimit::max((BATCH_MESSAGES_MAX + 1) * MESSAGE_BYTES_MAX);
     axum::Router::new().route("/raft", deliver.layer(limit))
 }
 
@@ -47,7 +53,7 @@ impl littleraft::transport::Cluster for Http {
         let class = message.class();
         let mut queues = self.queues.lock().expect("not poisoned");
         let queue = queues.entry((address.into(), class)).or_insert_with(|| {
-            let (queue, queued) = mpsc::channel(256);
+            let (queue, queued) = mpsc::channel(QUEUED_MESSAGES_MAX);
             let inbox = inbox.clone();
             let address = address.to_owned();
             runtime.spawn(async move {
@@ -58,22 +64,22 @@ impl littleraft::transport::Cluster for Http {
             });
             queue
         });
-        // The library retransmits lost messages.
+        // A full queue drops the message, which the library retransmits.
         drop(queue.try_send(*message));
     }
 
     fn max_message_bytes(&self) -> usize {
-        MESSAGE_BYTES
+        MESSAGE_BYTES_MAX
     }
 }
 
 /// Sends the queued messages, until the transport is dropped.
 async fn send_batches(address: &str, mut queued: mpsc::Receiver<Message>, inbox: &Inbox) {
     let mut connector = HttpConnector::new();
-    let mut batch = Vec::new();
     connector.set_nodelay(true);
     let client = Client::builder(TokioExecutor::new()).build(connector);
-    while queued.recv_many(&mut batch, BATCH).await > 0 {
+    let mut batch = Vec::new();
+    while queued.recv_many(&mut batch, BATCH_MESSAGES_MAX).await > 0 {
         let body = Body::from(std::mem::take(&mut batch).to_bytes());
         let post = async {
             let request = Request::post(format!("http://{address}/raft")).body(body)?;
@@ -94,6 +100,7 @@ async fn report_crashes(address: &str, inbox: &Inbox) {
     loop {
         let connection = tokio::net::TcpStream::connect(address).await;
         match &connection {
+            // The peer sends nothing, so this returns only when the connection closes.
             Ok(idle) => drop(idle.peek(&mut [0]).await),
             Err(error) if was_open && error.kind() == ErrorKind::ConnectionRefused => {
                 inbox.crashed(address);
