@@ -8,7 +8,7 @@ mod common;
 use littleraft::Replica;
 use tempfile::TempDir;
 
-use common::{Journal, members, outcome, stop, timing, until, until_some};
+use common::{Journal, members, stop, timing, until, until_some, wait};
 
 fn threads() -> usize {
     let tasks = std::fs::read_dir("/proc/self/task");
@@ -30,7 +30,7 @@ fn idle_replica_of_three_has_twelve_threads() {
     };
     let replicas = [1, 2, 3].map(start);
     for replica in &replicas {
-        until_some("a commit", || outcome(replica.propose("x".into())).ok());
+        until_some("a commit", || wait(replica.propose("x".into())).ok());
     }
     until("idle replicas", || threads() == before + 3 * 12);
     stop(replicas);

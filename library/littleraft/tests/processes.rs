@@ -11,7 +11,7 @@ use littleraft::request::ProposeOptions;
 use littleraft_test_support::Watchdog;
 use tempfile::TempDir;
 
-use common::{Journal, members, outcome, test_builder, timing, until_some};
+use common::{Journal, members, test_builder, timing, until_some, wait};
 
 const TEST: &str = "acknowledged_writes_survive_killed_processes";
 /// If this variable is set, the test runs a replica. It holds the id and all addresses.
@@ -60,9 +60,9 @@ fn run_replica(settings: &str) {
         .start(Journal::default)
         .expect("replica should start");
     for command in io::stdin().lines().map_while(Result::ok) {
-        let mut session = until_some("a session", || outcome(replica.register_session()).ok());
+        let mut session = until_some("a session", || wait(replica.register_session()).ok());
         let options = ProposeOptions::new().request_id(session.next_request_id());
-        let propose = || outcome(replica.propose_with(command.clone().into(), options)).ok();
+        let propose = || wait(replica.propose_with(command.clone().into(), options)).ok();
         println!("{RESPONSE}{}", until_some("a response", propose).response);
     }
 }

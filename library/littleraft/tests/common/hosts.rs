@@ -18,8 +18,8 @@ use tempfile::TempDir;
 
 use super::store::{Mode, Store};
 use super::{
-    Journal, TIMEOUT, VirtualTime, await_start, members, outcome, test_builder_on, test_config,
-    time, timing, until, until_some,
+    Journal, TIMEOUT, VirtualTime, await_start, members, test_builder_on, test_config, time,
+    timing, until, until_some, wait,
 };
 
 /// The first command of a cluster, whose text is used to locate it in the log and in snapshots.
@@ -105,8 +105,13 @@ impl Hosts {
         self.volume(host).join("data.member")
     }
 
-    /// Returns a builder for replica `id` on `host`, without any way to find a cluster.
-    pub fn on<M: RawStateMachine>(&self, host: u64, id: u64) -> Builder<M> {
+    /// Returns a builder for replica `id` on its own host, without any way to find a cluster.
+    pub fn builder<M: RawStateMachine>(&self, id: u64) -> Builder<M> {
+        self.builder_on(id, id)
+    }
+
+    /// Like [`builder`](Self::builder), for a replica on another host.
+    pub fn builder_on<M: RawStateMachine>(&self, host: u64, id: u64) -> Builder<M> {
         let reports = self.reports.clone();
         let record = move |event: &Event| {
             if matches!(event, Event::Repair(_) | Event::Warning(_)) {
@@ -120,18 +125,18 @@ impl Hosts {
             .observer(record)
     }
 
-    /// Returns a builder for one of `count` initial members.
+    /// Returns a builder for replica `id` of a cluster whose initial members are `1..=count`.
     pub fn initial<M: RawStateMachine>(&self, id: u64, count: u64) -> Builder<M> {
-        self.on(id, id).members(self.members(count))
+        self.builder(id).members(self.members(count))
     }
 
     /// Returns a builder for a replica that joins through the host `contact`.
     pub fn joining<M: RawStateMachine>(&self, id: u64, contact: u64) -> Builder<M> {
-        self.on(id, id).join([self.address(contact)])
+        self.builder(id).join([self.address(contact)])
     }
 
     pub fn idle<M: RawStateMachine>(&self, id: u64) -> Builder<M> {
-        self.on(id, id).idle(self.address(id))
+        self.builder(id).idle(self.address(id))
     }
 
     /// Starts a replica, without waiting until it has entered a cluster.
@@ -189,27 +194,27 @@ impl Hosts {
     }
 
     /// Bootstraps a cluster of three, and waits until all have applied [`FIRST`].
-    pub fn three(&self) -> [Replica<Journal>; 3] {
-        self.three_with(|builder| builder)
+    pub fn start_three(&self) -> [Replica<Journal>; 3] {
+        self.start_three_with(|builder| builder)
     }
 
-    pub fn three_with(
+    pub fn start_three_with(
         &self,
         adjust: impl Fn(Builder<Journal>) -> Builder<Journal>,
     ) -> [Replica<Journal>; 3] {
         let replicas = [1, 2, 3].map(|id| self.start(adjust(self.initial(id, 3))));
-        assert_eq!(outcome(replicas[0].propose(FIRST.into())), Ok(1));
+        assert_eq!(wait(replicas[0].propose(FIRST.into())), Ok(1));
         replicas.iter().for_each(await_healthy);
         replicas
     }
 
     /// Bootstraps a cluster of three stores, and waits until all have a total of 100.
-    pub fn three_stores(
+    pub fn start_three_stores(
         &self,
         adjust: impl Fn(Builder<Store>) -> Builder<Store>,
     ) -> [Replica<Store>; 3] {
         let replicas = [1, 2, 3].map(|id| self.start_store(adjust(self.initial(id, 3))));
-        assert_eq!(outcome(replicas[0].propose(100)), Ok(100));
+        assert_eq!(wait(replicas[0].propose(100)), Ok(100));
         assert_eq!(replicas.each_ref().map(super::store::total), [100; 3]);
         replicas
     }
@@ -365,7 +370,7 @@ pub fn await_healthy(replica: &Replica<Journal>) {
 #[track_caller]
 pub fn read<M: RawStateMachine, T: Send + 'static>(replica: &Replica<M>, read: fn(&M) -> T) -> T {
     time::eventually(|| {
-        outcome(replica.read(read)).map_err(|error| {
+        wait(replica.read(read)).map_err(|error| {
             let message = format!("{error}: {:?}", replica.status());
             assert!(error != Unavailable::Stopped.into(), "{message}");
             message
@@ -380,15 +385,15 @@ pub fn commands(replica: &Replica<Journal>) -> Vec<String> {
 
 /// Proposes a command until it succeeds, so it may be applied more than once.
 pub fn propose(replica: &Replica<Journal>, command: &'static str) {
-    until_some(command, || outcome(replica.propose(command.into())).ok());
+    until_some(command, || wait(replica.propose(command.into())).ok());
 }
 
 /// Takes snapshots until the replica's log no longer has its first entries.
 pub fn compact(replica: &Replica<Journal>) {
     until("the log is compacted", || {
         propose(replica, "one more");
-        outcome(replica.take_snapshot()).unwrap();
-        let first = outcome(replica.export_entries(4, 1));
+        wait(replica.take_snapshot()).unwrap();
+        let first = wait(replica.export_entries(4, 1));
         matches!(first, Err(ReadError::Compacted { .. }))
     });
 }
@@ -397,7 +402,7 @@ pub fn make_leader<M: RawStateMachine>(replica: &Replica<M>) {
     let id = Some(replica.id());
     until("the replica is the leader", || {
         // This fails during an election.
-        let _ = outcome(replica.transfer_leadership(id));
+        let _ = wait(replica.transfer_leadership(id));
         replica.status().leader == id
     });
 }
@@ -405,7 +410,7 @@ pub fn make_leader<M: RawStateMachine>(replica: &Replica<M>) {
 /// Removes a member, and retries if the outcome is unknown.
 pub fn remove<M: RawStateMachine>(through: &Replica<M>, id: u64) {
     until("the removal", || {
-        let removed = outcome(through.change_members(MemberChange::new().remove(id)));
+        let removed = wait(through.change_members(MemberChange::new().remove(id)));
         let is_removed = through.status().membership().member(id.into()).is_none();
         removed.is_ok() || is_removed
     });

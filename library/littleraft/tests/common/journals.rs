@@ -9,8 +9,8 @@ use littleraft_test_support::Watchdog;
 
 use super::time::VirtualTime;
 use super::{
-    Journal, TIMEOUT, await_entry, outcome, prepared, stop, test_builder, time, timing,
-    timing_with_election, until, until_some,
+    Journal, TIMEOUT, await_joined, prepared, stop, test_builder, time, timing,
+    timing_with_election, until, until_some, wait,
 };
 
 /// What connects the replicas.
@@ -86,7 +86,7 @@ impl<H: Hub> Journals<H> {
         for id in 1..=self.disks.len() as u64 {
             self.start_with(id, Journal::default(), &adjust);
         }
-        self.running().for_each(await_entry);
+        self.running().for_each(await_joined);
         self
     }
 
@@ -94,7 +94,7 @@ impl<H: Hub> Journals<H> {
     pub fn disable_elections(&self) {
         let long = timing_with_election(2 * TIMEOUT);
         until_some("the long timeout is committed", || {
-            outcome(self.at(self.leader()).set_timing(long)).ok()
+            wait(self.at(self.leader()).set_timing(long)).ok()
         });
         until("all replicas use the long timeout", || {
             let mut statuses = self.running().map(Replica::status);

@@ -11,12 +11,12 @@ use littleraft::error::ReadError;
 use littleraft::raw::{Entry, RawStateMachine};
 use littleraft_wal::{OfflineWal, Options};
 
-use super::{outcome, until_some};
+use super::{until_some, wait};
 
 /// Waits until the entry at `index` is applied, and returns it unless it has been compacted.
 pub fn stored_entry<M: RawStateMachine>(replica: &Replica<M>, index: u64) -> Option<Entry> {
     until_some("the entry is applied", || {
-        match outcome(replica.export_entries(index, 1)) {
+        match wait(replica.export_entries(index, 1)) {
             Ok(entries) => entries.into_iter().next().map(Some),
             Err(ReadError::Compacted { .. }) => Some(None),
             Err(error) => panic!("cannot read the log: {error}"),

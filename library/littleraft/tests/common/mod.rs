@@ -97,15 +97,15 @@ fn timing_with_election(election: Duration) -> Timing {
 /// A state machine that stores every command and responds with the total count.
 ///
 /// Three commands are special: `slow` sleeps for the duration in the `slow` field, `stuck` blocks
-/// while the `stuck` flag is set, and `panic` panics unless the `is_corrected` flag is set. The
-/// leader query `count` returns the number of commands.
+/// while `should_block` is set, and `panic` panics unless `is_corrected` is set. The leader
+/// query `count` returns the number of commands.
 #[derive(Default)]
 pub struct Journal {
     pub commands: Vec<String>,
     pub slow: Duration,
-    pub stuck: Arc<AtomicBool>,
+    pub should_block: Arc<AtomicBool>,
     /// Whether a `stuck` command has started.
-    pub is_stuck: Arc<AtomicBool>,
+    pub is_blocked: Arc<AtomicBool>,
     /// The number of restored snapshots, not counting the empty initial state.
     pub restored: u64,
     pub is_corrected: bool,
@@ -129,8 +129,8 @@ impl RawStateMachine for Journal {
             "slow" => thread::sleep(self.slow),
             "panic" if !self.is_corrected => panic!("injected panic"),
             "stuck" => {
-                self.is_stuck.store(true, Ordering::SeqCst);
-                while self.stuck.load(Ordering::SeqCst) {
+                self.is_blocked.store(true, Ordering::SeqCst);
+                while self.should_block.load(Ordering::SeqCst) {
                     thread::sleep(Duration::from_millis(1));
                 }
             }
@@ -169,16 +169,16 @@ pub fn prepared<M: Send>(machine: M) -> impl FnMut() -> M + Send {
     move || machine.take().expect("factory should be called only once")
 }
 
-/// Waits for the outcome. Panics after `TIMEOUT`.
+/// Waits for the result of a request. Panics after `TIMEOUT`.
 #[track_caller]
-pub fn outcome<T, E>(pending: littleraft::Pending<T, E>) -> Result<T, E> {
+pub fn wait<T, E>(pending: littleraft::Pending<T, E>) -> Result<T, E> {
     time::timeout(TIMEOUT, pending).expect("operation should not time out")
 }
 
 /// Returns the commands from one linearizable read, which must succeed.
 #[track_caller]
 pub fn read_commands(replica: &Replica<Journal>) -> Vec<String> {
-    outcome(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
+    wait(replica.read(|journal| journal.commands.clone())).expect("read should succeed")
 }
 
 /// Returns the voters in the replica's membership.
@@ -208,7 +208,7 @@ pub fn assert_proposal_times_out(replica: &Replica<Journal>) {
 pub fn reduce_voters<M: RawStateMachine>(through: &Replica<M>, change: MemberChange) -> Membership {
     use ChangeError::{NoEligibleLeader, NoQuorum};
     until_some("the remaining voters can commit", || {
-        match outcome(through.change_members(change.clone())) {
+        match wait(through.change_members(change.clone())) {
             Err(MembersError::Rejected(NoQuorum(_) | NoEligibleLeader)) => None,
             result => Some(result.expect("change should succeed")),
         }
@@ -217,18 +217,18 @@ pub fn reduce_voters<M: RawStateMachine>(through: &Replica<M>, change: MemberCha
 
 /// Waits until the replica has entered its cluster, which needs all initial members to be running.
 #[track_caller]
-pub fn await_entry<M: RawStateMachine>(replica: &Replica<M>) {
-    outcome(replica.started()).expect("replica should enter its cluster");
+pub fn await_joined<M: RawStateMachine>(replica: &Replica<M>) {
+    wait(replica.started()).expect("replica should enter its cluster");
 }
 
 /// Waits until the replica has entered its cluster, or has failed to. Panics after `TIMEOUT`.
 pub fn await_start<M: RawStateMachine>(replica: Replica<M>) -> Result<Replica<M>, StartError> {
-    outcome(replica.started()).map(|()| replica)
+    wait(replica.started()).map(|()| replica)
 }
 
 /// Waits for the response of an applied command. Panics after `TIMEOUT`.
 pub fn response<R, E>(pending: littleraft::Pending<Committed<R>, E>) -> Result<R, E> {
-    outcome(pending).map(|committed| committed.response)
+    wait(pending).map(|committed| committed.response)
 }
 
 /// Stops replicas, and waits until their disks and addresses can be used again.
@@ -236,7 +236,7 @@ pub fn stop<M: RawStateMachine>(replicas: impl IntoIterator<Item = Replica<M>>) 
     let stops: Vec<_> = replicas.into_iter().map(|replica| replica.stop()).collect();
     for pending in stops {
         // The replica may have failed earlier.
-        let _ = outcome(pending);
+        let _ = wait(pending);
     }
 }
 

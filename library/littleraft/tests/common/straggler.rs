@@ -7,7 +7,7 @@ use littleraft::raw::RawStateMachine;
 
 use super::hosts::Hosts;
 use super::proxy::Proxy;
-use super::{Journal, outcome, prepared, test_config, until_some};
+use super::{Journal, prepared, test_config, until_some, wait};
 
 /// The id of the lagging replica.
 pub const STRAGGLER: u64 = 3;
@@ -32,7 +32,7 @@ impl ProxiedCluster {
 
     pub fn start<M: RawStateMachine>(&self, id: u64, machine: M) -> Replica<M> {
         let hosts = &self.hosts;
-        let builder = hosts.on(id, id).config(test_config(|config| {
+        let builder = hosts.builder(id).config(test_config(|config| {
             config.retained_entries = Some(20);
             // Retain no log for lagging followers. Otherwise, a new leader would assume that
             // the lagging replica is reachable and postpone compaction.
@@ -57,7 +57,7 @@ impl ProxiedCluster {
         let pair = [1, 2].map(|id| self.start(id, machine(id)));
         let address = self.hosts.address(STRAGGLER);
         let change = MemberChange::new().add_learner(STRAGGLER, address);
-        outcome(pair[0].change_members(change)).expect("straggler should be added");
+        wait(pair[0].change_members(change)).expect("straggler should be added");
         pair
     }
 
@@ -76,14 +76,14 @@ impl ProxiedCluster {
         self.proxy.forwarded_bytes()
     }
 
-    pub fn assert_little_was_resent(&self, before_cut: u64) {
+    pub fn assert_little_was_resent(&self, bytes_before_cut: u64) {
         let forwarded_bytes = self.proxy.forwarded_bytes();
         assert!(
             forwarded_bytes > STATE_BYTES,
             "only {forwarded_bytes} bytes were transferred"
         );
         // Chunks that follow a lost one are sent twice.
-        let after_cut = forwarded_bytes - before_cut;
+        let after_cut = forwarded_bytes - bytes_before_cut;
         assert!(
             after_cut < STATE_BYTES * 3 / 4,
             "{after_cut} bytes were transferred for a quarter of a snapshot of {STATE_BYTES}"
@@ -92,17 +92,17 @@ impl ProxiedCluster {
 }
 
 /// Returns two replicas whose snapshots have the same positions, and whose logs are compacted.
-pub fn filled(cluster: &ProxiedCluster) -> [Replica<Journal>; 2] {
+pub fn start_compacted_pair(cluster: &ProxiedCluster) -> [Replica<Journal>; 2] {
     let pair = cluster.start_pair(|_| Journal::default());
     let padding = "x".repeat((STATE_BYTES / COMMANDS) as usize);
     for count in 1..=COMMANDS as usize {
         let command = format!("{count} {padding}");
-        assert_eq!(outcome(pair[0].propose(command.into())), Ok(count));
+        assert_eq!(wait(pair[0].propose(command.into())), Ok(count));
         // The second snapshot compacts the log, so a third one implies that this has happened.
         for replica in pair.iter().filter(|_| count % 20 == 0) {
-            let length = outcome(replica.read(|journal| journal.commands.len()));
+            let length = wait(replica.read(|journal| journal.commands.len()));
             assert_eq!(length, Ok(count));
-            outcome(replica.take_snapshot()).expect("snapshot should be saved");
+            wait(replica.take_snapshot()).expect("snapshot should be saved");
         }
     }
     pair
@@ -110,8 +110,8 @@ pub fn filled(cluster: &ProxiedCluster) -> [Replica<Journal>; 2] {
 
 pub fn assert_caught_up(straggler: &Replica<Journal>, expected: &Replica<Journal>) {
     let all = |journal: &Journal| (journal.commands.clone(), journal.restored > 0);
-    let expected = outcome(expected.read(|journal| journal.commands.clone()));
-    let (commands, is_restored) = outcome(straggler.read(all)).expect("read should succeed");
+    let expected = wait(expected.read(|journal| journal.commands.clone()));
+    let (commands, is_restored) = wait(straggler.read(all)).expect("read should succeed");
     assert!(
         Ok(commands) == expected,
         "the replicas have different commands"

@@ -6,7 +6,7 @@ use littleraft::{Builder, Replica};
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_status, await_voters, commands, make_leader, propose, remove,
 };
-use crate::common::{Journal, outcome, stop};
+use crate::common::{Journal, stop, wait};
 
 /// Returns a builder for one of `count` initial members, with its data but the address of `host`.
 fn moved(hosts: &Hosts, id: u64, count: u64, host: u64) -> Builder<Journal> {
@@ -21,7 +21,7 @@ fn recorded_address(by: &Replica<Journal>, id: u64) -> String {
 #[test]
 fn majority_restarts_at_new_addresses() {
     Hosts::on_each_transport(|hosts| {
-        let [first, second, third] = hosts.three();
+        let [first, second, third] = hosts.start_three();
         stop([second, third]);
         let moved = [(2, 4), (3, 5)].map(|(id, host)| hosts.start(moved(hosts, id, 3, host)));
         moved.iter().for_each(|replica| propose(replica, "moved"));
@@ -36,7 +36,7 @@ fn majority_restarts_at_new_addresses() {
 #[test]
 fn moved_member_finds_leader_that_joined_later() {
     Hosts::on_each_transport(|hosts| {
-        let [_first, _second, third] = hosts.three();
+        let [_first, _second, third] = hosts.start_three();
         stop([third]);
         make_leader(&hosts.start(hosts.joining(4, 1)));
         propose(&hosts.start(moved(hosts, 3, 3, 5)), "moved");
@@ -56,17 +56,17 @@ fn two_replicas_swap_addresses() {
         let change = MemberChange::new()
             .set_address(1, hosts.address(2))
             .set_address(2, hosts.address(1));
-        outcome(first.change_members(change)).unwrap();
+        wait(first.change_members(change)).unwrap();
     });
 }
 
 #[test]
 fn moved_member_frees_its_old_address() {
     Hosts::on_each_transport(|hosts| {
-        let [first, _second, third] = hosts.three();
+        let [first, _second, third] = hosts.start_three();
         stop([third]);
         let change = MemberChange::new().set_address(3, hosts.address(5));
-        outcome(first.change_members(change)).unwrap();
+        wait(first.change_members(change)).unwrap();
         let third = hosts.start(moved(hosts, 3, 3, 5));
         assert_eq!(commands(&third), [FIRST]);
 
@@ -81,7 +81,7 @@ fn moved_member_frees_its_old_address() {
 #[test]
 fn member_that_missed_a_change_votes_for_an_unknown_candidate() {
     Hosts::on_each_transport(|hosts| {
-        let [first, second, third] = hosts.three();
+        let [first, second, third] = hosts.start_three();
         stop([third]);
         let fourth = hosts.start(hosts.joining(4, 1));
         await_voters(&fourth);
@@ -97,11 +97,11 @@ fn member_that_missed_a_change_votes_for_an_unknown_candidate() {
 #[test]
 fn leftover_process_does_not_take_the_address_of_a_member() {
     let hosts = Hosts::new();
-    let [first, second, leftover] = hosts.three();
+    let [first, second, leftover] = hosts.start_three();
     stop([first, second]);
     [1, 2].into_iter().for_each(|host| hosts.wipe(host));
     let [first, second] = [1, 2].map(|id| hosts.start(hosts.initial(id, 2)));
-    let start_third = || hosts.start(hosts.on(4, 3).join([hosts.address(1)]));
+    let start_third = || hosts.start(hosts.builder_on(4, 3).join([hosts.address(1)]));
     let third = start_third();
     await_voters(&third);
 
@@ -118,7 +118,7 @@ fn leftover_process_does_not_take_the_address_of_a_member() {
     stop([second]);
     propose(&third, "without the second");
     assert_eq!(recorded_address(&first, 3), hosts.address(4));
-    let stale = outcome(leftover.read_stale(|journal| journal.commands.clone()));
+    let stale = wait(leftover.read_stale(|journal| journal.commands.clone()));
     assert_eq!(stale.unwrap().value, [FIRST]);
 }
 
@@ -126,9 +126,9 @@ fn leftover_process_does_not_take_the_address_of_a_member() {
 #[test]
 fn initial_member_moves_to_new_address() {
     let hosts = Hosts::tcp();
-    let [first, _second, third] = hosts.three();
+    let [first, _second, third] = hosts.start_three();
     stop([third]);
-    outcome(first.change_members(MemberChange::new().set_address(3, hosts.address(4)))).unwrap();
+    wait(first.change_members(MemberChange::new().set_address(3, hosts.address(4)))).unwrap();
     let third = hosts.start(hosts.initial(3, 3).listen(hosts.address(4)));
     assert_eq!(commands(&third), [FIRST]);
 }

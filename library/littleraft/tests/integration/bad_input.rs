@@ -17,8 +17,8 @@ use tempfile::TempDir;
 
 use crate::common::hosts::await_status;
 use crate::common::{
-    Journal, TIMEOUT, await_entry, await_start, members, outcome, stop, test_builder, test_config,
-    timing, until_some,
+    Journal, TIMEOUT, await_joined, await_start, members, stop, test_builder, test_config, timing,
+    until_some, wait,
 };
 
 /// A test case: its name, an attempt that returns the error message, and a substring that the
@@ -48,7 +48,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         started.expect_err("the attempt should fail").to_string()
     };
     // A replica that cannot determine whether the mistake is its own keeps trying.
-    let wait = |builder: Builder<Journal>, text: &str| {
+    let joining_reason = |builder: Builder<Journal>, text: &str| {
         let replica = builder
             .start(Journal::default)
             .expect("replica should start");
@@ -76,11 +76,11 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
             .start(Journal::default)
             .expect("replica should start")
     });
-    cluster.iter().for_each(await_entry);
-    outcome(cluster[0].read(|_| ())).expect("read should succeed");
+    cluster.iter().for_each(await_joined);
+    wait(cluster[0].read(|_| ())).expect("read should succeed");
     let version = cluster[0].status().members_version;
     let change = |change: MemberChange| {
-        let changed = outcome(cluster[0].change_members(change));
+        let changed = wait(cluster[0].change_members(change));
         changed.expect_err("the attempt should fail").to_string()
     };
     let unknown_session = RequestId {
@@ -127,7 +127,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         (
             "join a different cluster",
             &|| {
-                wait(
+                joining_reason(
                     join(4, first).config(test_config(|config| config.cluster_id = Some(7))),
                     "another cluster",
                 )
@@ -136,12 +136,12 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         ),
         (
             "join an address with no listener",
-            &|| wait(join(4, "127.0.0.1:1"), "127.0.0.1:1"),
+            &|| joining_reason(join(4, "127.0.0.1:1"), "127.0.0.1:1"),
             "check that one is running",
         ),
         (
             "join a web server",
-            &|| wait(join(4, &web_server()), "127.0.0.1:"),
+            &|| joining_reason(join(4, &web_server()), "127.0.0.1:"),
             "no member has replied",
         ),
         (
@@ -184,7 +184,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
             "use an unknown session",
             &|| {
                 let options = ProposeOptions::new().request_id(unknown_session);
-                let proposed = outcome(cluster[0].propose_with("x".into(), options));
+                let proposed = wait(cluster[0].propose_with("x".into(), options));
                 proposed.expect_err("the attempt should fail").to_string()
             },
             "check the state before retrying",
@@ -204,7 +204,7 @@ fn mistakes_return_helpful_errors_and_change_nothing() {
         );
     }
 
-    let commands = outcome(cluster[0].read(|journal| journal.commands.len()));
+    let commands = wait(cluster[0].read(|journal| journal.commands.len()));
     assert_eq!(commands, Ok(0));
     stop(cluster);
 }
@@ -256,7 +256,7 @@ fn without_certificate() -> String {
         .start(Journal::default)
         .and_then(await_start);
     let replica = replica.expect("replica should start");
-    outcome(replica.read(|_| ())).expect("read should succeed");
+    wait(replica.read(|_| ())).expect("read should succeed");
     let joiner = test_builder(2).data_dir(dir.path().join("2"));
     let joiner = joiner.join([&members[0].1]).address(&members[1].1);
     let joiner = joiner

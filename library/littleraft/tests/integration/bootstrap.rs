@@ -11,7 +11,7 @@ use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_rejection, commands, with_short_timeout,
     with_token,
 };
-use crate::common::{Journal, await_entry, outcome, stop, test_config};
+use crate::common::{Journal, await_joined, stop, test_config, wait};
 
 #[test]
 fn bootstrap_waits_for_all_initial_members() {
@@ -25,7 +25,7 @@ fn bootstrap_waits_for_all_initial_members() {
         }
 
         let third = hosts.start(hosts.initial(3, 3));
-        assert_eq!(outcome(proposed), Ok(1));
+        assert_eq!(wait(proposed), Ok(1));
         await_healthy(&third);
         let status = third.status();
         assert_eq!(status.cluster_id, majority[1].status().cluster_id);
@@ -49,7 +49,7 @@ fn different_settings_block_the_bootstrap_until_they_are_corrected() {
         await_rejection(&first, &JoinRejection::OtherSettings);
         await_rejection(&second, &JoinRejection::OtherSettings);
         stop([second]);
-        await_entry(&hosts.start(hosts.initial(2, 3)));
+        await_joined(&hosts.start(hosts.initial(2, 3)));
     }
 }
 
@@ -59,19 +59,19 @@ fn equivalent_address_spellings_are_accepted() {
     let respell = |(id, address): (u64, String)| (id, address.replace("127.0.0.1", "LocalHost"));
     let respelled = |id| {
         hosts
-            .on(id, id)
+            .builder(id)
             .members(hosts.members(3).into_iter().map(respell))
     };
     let [first, second, third] = [hosts.initial(1, 3), respelled(2), hosts.initial(3, 3)]
         .map(|builder| hosts.start(builder));
-    assert_eq!(outcome(second.propose("together".into())), Ok(1));
-    await_entry(&third);
+    assert_eq!(wait(second.propose("together".into())), Ok(1));
+    await_joined(&third);
     stop([first]);
     assert_eq!(commands(&hosts.start(respelled(1))), ["together"]);
 }
 
 #[test]
-fn check_of_any_member_delays_the_bootstrap() {
+fn bootstrap_waits_for_the_before_bootstrap_check_of_every_member() {
     let hosts = Hosts::new();
     let is_ready = Arc::new(AtomicBool::new(false));
     let flag = is_ready.clone();
@@ -86,15 +86,15 @@ fn check_of_any_member_delays_the_bootstrap() {
     await_rejection(&first, &JoinRejection::NotReady);
     await_joining(&second, &JoinError::Check(reason.into()));
     is_ready.store(true, Ordering::SeqCst);
-    await_entry(&second);
+    await_joined(&second);
 }
 
 #[test]
-fn member_resumes_whatever_its_settings_are() {
+fn restart_ignores_changed_bootstrap_settings() {
     let hosts = Hosts::new();
-    stop(hosts.three());
-    let others = [hosts.initial(1, 1), hosts.idle(2), hosts.joining(3, 5)];
-    let replicas = others.map(|builder| hosts.start(with_token(builder, "other")));
+    stop(hosts.start_three());
+    let changed_settings = [hosts.initial(1, 1), hosts.idle(2), hosts.joining(3, 5)];
+    let replicas = changed_settings.map(|builder| hosts.start(with_token(builder, "other")));
     replicas.iter().for_each(await_healthy);
     hosts.await_report(1, "token differs");
 }
@@ -103,10 +103,10 @@ fn member_resumes_whatever_its_settings_are() {
 #[test]
 fn rejected_replica_reports_peer_and_reason() {
     let hosts = Hosts::new();
-    let [first, _second, _third] = hosts.three();
+    let [first, _second, _third] = hosts.start_three();
     let fourth = hosts.start(with_short_timeout(hosts.initial(4, 4)));
     await_rejection(&fourth, &JoinRejection::NotListed);
-    let proposed = outcome(fourth.propose("x".into()));
+    let proposed = wait(fourth.propose("x".into()));
     let Err(ProposeError::Unavailable(Unavailable::Rejected(rejected))) = proposed else {
         panic!("expected a rejection, got {proposed:?}");
     };
@@ -114,7 +114,7 @@ fn rejected_replica_reports_peer_and_reason() {
         rejected.reason.contains("start it with `join`"),
         "{rejected:?}"
     );
-    let read = outcome(fourth.read(|_| ()));
+    let read = wait(fourth.read(|_| ()));
     assert!(
         matches!(read, Err(ReadError::Unavailable(Unavailable::Rejected(_)))),
         "{read:?}"
@@ -125,7 +125,7 @@ fn rejected_replica_reports_peer_and_reason() {
 #[test]
 fn wiped_majority_does_not_bootstrap_again() {
     let hosts = Hosts::new();
-    stop(hosts.three());
+    stop(hosts.start_three());
     let wiped = [1, 2].map(|id| {
         hosts.wipe(id);
         hosts.start(hosts.initial(id, 3))
@@ -143,15 +143,16 @@ fn wiped_majority_does_not_bootstrap_again() {
     hosts.assert_data_is_kept(3);
 }
 
-/// The member files remain, but every member that they list is empty.
+/// Only the data directories are deleted. The member files next to them still name the old cluster,
+/// but they do not block a bootstrap, because none of its members has any data left.
 #[test]
 fn cluster_is_bootstrapped_again_once_all_members_are_empty() {
     let hosts = Hosts::new();
-    let old = hosts.three();
+    let old = hosts.start_three();
     let old_cluster = old[0].status().cluster_id;
     stop(old);
     (1..=3).for_each(|host| hosts.delete_data(host));
-    let [first, ..] = hosts.three();
+    let [first, ..] = hosts.start_three();
     assert_ne!(first.status().cluster_id, old_cluster);
 }
 
@@ -159,15 +160,15 @@ fn cluster_is_bootstrapped_again_once_all_members_are_empty() {
 fn rebuilt_cluster_rejects_old_sessions() {
     let hosts = Hosts::new();
     let replica = hosts.start(hosts.initial(1, 1));
-    let mut session = outcome(replica.register_session()).unwrap();
-    assert_eq!(outcome(replica.propose("a".into())), Ok(1));
+    let mut session = wait(replica.register_session()).unwrap();
+    assert_eq!(wait(replica.propose("a".into())), Ok(1));
     stop([replica]);
     hosts.wipe(1);
 
     let rebuilt = hosts.start(hosts.initial(1, 1));
-    outcome(rebuilt.register_session()).unwrap();
+    wait(rebuilt.register_session()).unwrap();
     let options = ProposeOptions::new().request_id(session.next_request_id());
-    let result = outcome(rebuilt.propose_with("b".into(), options));
+    let result = wait(rebuilt.propose_with("b".into(), options));
     assert!(matches!(result, Err(ProposeError::SessionExpired { .. })));
     assert!(commands(&rebuilt).is_empty());
 }
@@ -176,7 +177,7 @@ fn rebuilt_cluster_rejects_old_sessions() {
 fn request_before_the_bootstrap_names_the_missing_members() {
     let hosts = Hosts::new();
     let first = hosts.start(with_short_timeout(hosts.initial(1, 3)));
-    let error = outcome(first.propose(FIRST.into())).unwrap_err();
+    let error = wait(first.propose(FIRST.into())).unwrap_err();
     assert!(
         error
             .to_string()

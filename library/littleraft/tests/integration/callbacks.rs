@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::common::hosts::Hosts;
-use crate::common::{outcome, short_timing, stop, test_config, until_some};
+use crate::common::{short_timing, stop, test_config, until_some, wait};
 
 #[derive(Default, Serialize, Deserialize)]
 struct App {
@@ -96,7 +96,7 @@ fn panic_in_a_read_only_callback_fails_only_its_request() {
         config.digest_interval = Duration::from_millis(20)
     }));
     let replica = builder.start(App::default).unwrap();
-    assert_eq!(outcome(replica.query_leader("")), Err(ReadError::Panicked));
+    assert_eq!(wait(replica.query_leader("")), Err(ReadError::Panicked));
 
     // Only digest entries advance the index.
     let applied = replica.status().applied;
@@ -104,9 +104,9 @@ fn panic_in_a_read_only_callback_fails_only_its_request() {
         assert!(status.applied <= applied, "injected panic");
         false
     });
-    assert!(matches!(outcome(condition), Err(StopReason::Panic(_))));
-    assert_eq!(outcome(replica.query_leader("x")), Ok("x".into()));
-    assert_eq!(outcome(replica.stop()), Ok(()));
+    assert!(matches!(wait(condition), Err(StopReason::Panic(_))));
+    assert_eq!(wait(replica.query_leader("x")), Ok("x".into()));
+    assert_eq!(wait(replica.stop()), Ok(()));
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn panic_in_a_timer_names_its_entry() {
     let hosts = Hosts::new();
     let replica = start(&hosts);
     let set = replica.propose_with(Command::SetTimer { panics: true }, ProposeOptions::new());
-    let set = outcome(set).unwrap();
+    let set = wait(set).unwrap();
     let reason = until_some("the replica stops", || replica.status().stopped);
     assert!(
         matches!(reason, StopReason::Command { index, .. } if index > set.index),
@@ -132,10 +132,9 @@ fn failing_snapshots_appear_in_the_status() {
     let hosts = Hosts::new();
     let replica = start(&hosts);
     for breaks in [true, false] {
-        outcome(replica.propose(Command::BreakSnapshots(breaks))).unwrap();
-        assert_eq!(outcome(replica.take_snapshot()).is_err(), breaks);
-        outcome(replica.status_when(move |status| status.snapshot_error.is_some() == breaks))
-            .unwrap();
+        wait(replica.propose(Command::BreakSnapshots(breaks))).unwrap();
+        assert_eq!(wait(replica.take_snapshot()).is_err(), breaks);
+        wait(replica.status_when(move |status| status.snapshot_error.is_some() == breaks)).unwrap();
     }
 }
 
@@ -143,14 +142,11 @@ fn failing_snapshots_appear_in_the_status() {
 fn retry_with_another_encoding_is_reported_as_applied() {
     let hosts = Hosts::new();
     let replica = start(&hosts);
-    let options = ProposeOptions::new().request_id(
-        outcome(replica.register_session())
-            .unwrap()
-            .next_request_id(),
-    );
+    let options = ProposeOptions::new()
+        .request_id(wait(replica.register_session()).unwrap().next_request_id());
     let command = || Command::AddAll((0..100).map(|key| (key, 1)).collect());
-    outcome(replica.propose_with(command(), options)).unwrap();
-    let error = outcome(replica.propose_with(command(), options)).unwrap_err();
+    wait(replica.propose_with(command(), options)).unwrap();
+    let error = wait(replica.propose_with(command(), options)).unwrap_err();
     assert_eq!(error, ProposeError::SequenceReused { number: 1 });
     assert!(error.to_string().contains("already applied"), "{error}");
 }

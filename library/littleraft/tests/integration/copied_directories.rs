@@ -6,7 +6,7 @@ use littleraft::{Builder, Replica};
 use littleraft_test_support::copy_dir;
 
 use crate::common::hosts::{FIRST, Hosts, await_status, find_leader};
-use crate::common::{Journal, outcome, read_commands, stop};
+use crate::common::{Journal, read_commands, stop, wait};
 
 /// The host whose volume has the copy.
 const COPY: u64 = 4;
@@ -14,7 +14,7 @@ const COPY: u64 = 4;
 /// Returns a leader and two followers. The data directory of the first follower was copied before
 /// its last restart.
 fn cluster_with_copy(hosts: &Hosts) -> [Replica<Journal>; 3] {
-    let mut replicas = hosts.three();
+    let mut replicas = hosts.start_three();
     let leader = find_leader(&replicas);
     replicas.swap(0, leader);
     let [leader, follower, other] = replicas;
@@ -22,7 +22,7 @@ fn cluster_with_copy(hosts: &Hosts) -> [Replica<Journal>; 3] {
     stop([follower]);
     copy_dir(&hosts.data(id), &hosts.data(COPY));
     let follower = hosts.start(hosts.initial(id, 3));
-    outcome(follower.propose("b".into())).expect("proposal should succeed");
+    wait(follower.propose("b".into())).expect("proposal should succeed");
     [leader, follower, other]
 }
 
@@ -39,7 +39,7 @@ fn member_restored_from_copy_catches_up() {
     let copy = copy_of(&hosts, &follower);
     stop([follower]);
     let restored = hosts.start(copy);
-    outcome(leader.propose("c".into())).expect("proposal should succeed");
+    wait(leader.propose("c".into())).expect("proposal should succeed");
     assert_eq!(read_commands(&restored), [FIRST, "b", "c"]);
     assert_eq!(leader.status().term, term);
 }
@@ -54,5 +54,5 @@ fn running_copy_does_not_displace_original() {
     // The copy listens on an address that is not in the membership.
     let copy = hosts.start(copy_of(&hosts, &follower).listen(hosts.address(COPY)));
     await_status(&copy, |status| status.state != State::Follower);
-    outcome(leader.propose("c".into())).expect("proposal should succeed");
+    wait(leader.propose("c".into())).expect("proposal should succeed");
 }

@@ -67,9 +67,7 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
 
     use littleraft::error::StopReason;
 
-    use crate::common::{
-        Journal, VirtualTime, await_start, members, outcome, test_builder, timing,
-    };
+    use crate::common::{Journal, VirtualTime, await_start, members, test_builder, timing, wait};
 
     let faults: [fn(&Path, &Path) -> io::Result<()>; 3] = [
         |data, other| fs::rename(data, other).and_then(|()| fs::remove_dir_all(other)),
@@ -93,7 +91,7 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
             .start(Journal::default)
             .and_then(await_start);
         let replica = replica.expect("starts");
-        assert_eq!(outcome(replica.propose(FIRST.into())), Ok(1));
+        assert_eq!(wait(replica.propose(FIRST.into())), Ok(1));
         fault(&data, &data.with_extension("other")).expect("fault injection should succeed");
         let reason = until_some("the replica stops", || replica.status().stopped);
         assert!(matches!(reason, StopReason::Corrupt(_)), "{reason}");

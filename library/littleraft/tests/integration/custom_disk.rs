@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use crate::common::durable::{self, Counter};
 use crate::common::hosts::{FIRST, await_healthy, commands};
 use crate::common::{
-    Journal, Journals, VirtualTime, await_entry, outcome, stop, test_builder, timing,
+    Journal, Journals, VirtualTime, await_joined, stop, test_builder, timing, wait,
 };
 
 fn alone<M: RawStateMachine>(disk: impl Disk) -> Builder<M> {
@@ -26,7 +26,7 @@ fn replica_restarts_on_a_memory_disk_without_real_files() {
     let disk = MemoryDisk::new();
     for count in 1..=2 {
         let replica = alone(disk.clone()).start(Journal::default).unwrap();
-        assert_eq!(outcome(replica.propose(FIRST.into())), Ok(count));
+        assert_eq!(wait(replica.propose(FIRST.into())), Ok(count));
         stop([replica]);
     }
     assert!(!Path::new("little-raft-1").exists());
@@ -39,9 +39,9 @@ fn stopped_replica_closes_its_files() {
     // Only on threads could the result of `stop` overtake the workers.
     let builder = alone(disk.clone()).cluster(MemoryCluster::new().link(1));
     let replica = builder.start(Journal::default).unwrap();
-    assert_eq!(outcome(replica.propose(FIRST.into())), Ok(1));
+    assert_eq!(wait(replica.propose(FIRST.into())), Ok(1));
     assert_ne!(disk.open_files(), 0);
-    outcome(replica.stop()).expect("replica should stop cleanly");
+    wait(replica.stop()).expect("replica should stop cleanly");
     assert_eq!(disk.open_files(), 0);
 }
 
@@ -78,7 +78,7 @@ fn stop_marker_is_read_from_the_custom_disk() {
 #[test]
 fn in_memory_state_machine_is_repaired() {
     let mut cluster = Journals::new(3);
-    assert_eq!(outcome(cluster.at(3).propose(FIRST.into())), Ok(1));
+    assert_eq!(wait(cluster.at(3).propose(FIRST.into())), Ok(1));
     cluster.kill(3);
     let manifest = Path::new("little-raft-3/manifest");
     cluster.disks[2].replace_file(manifest, b"corrupt").unwrap();
@@ -102,7 +102,7 @@ fn durable_state_machine_is_not_repaired() {
             .start_durable(|_| Ok(Counter::open(&durable::Disk::default())))
     };
     let [_first, _second, third] = [1, 2, 3].map(|id| start(id).unwrap());
-    await_entry(&third);
+    await_joined(&third);
     stop([third]);
     let manifest = dir.path().join("3/manifest");
     assert!(dir.path().join("3/state").is_dir() && !manifest.exists());

@@ -10,7 +10,7 @@ use littleraft::{Builder, Context, Replica, StateMachine};
 use serde::{Deserialize, Serialize};
 
 use crate::common::hosts::{Hosts, read};
-use crate::common::{outcome, stop, test_config, until_some};
+use crate::common::{stop, test_config, until_some, wait};
 
 const OLD: u64 = 1 << 32;
 const NEW: u64 = 2 << 32;
@@ -81,13 +81,13 @@ impl Cluster {
 /// Waits for a result of a comparison. Comparisons are only repeated while the state changes.
 fn write_until<T>(through: &Replica<Counter>, mut result: impl FnMut() -> Option<T>) -> T {
     until_some("the digests are compared", || {
-        outcome(through.propose(())).unwrap();
+        wait(through.propose(())).unwrap();
         result()
     })
 }
 
 fn await_agreement(replicas: &[Replica<Counter>]) {
-    let index = outcome(replicas[0].propose(())).unwrap();
+    let index = wait(replicas[0].propose(())).unwrap();
     let has_matched = |replica: &Replica<Counter>| replica.status().last_matching_digest > index;
     write_until(&replicas[0], || {
         replicas.iter().all(has_matched).then_some(())
@@ -117,7 +117,7 @@ fn comparisons_from_before_the_start_are_skipped() {
     let cluster = Cluster::new(|config| config.stop_on_divergence = true);
     let old = [1, 2, 3].map(|id| cluster.start(id, OLD));
     await_agreement(&old);
-    outcome(old[0].propose(())).unwrap();
+    wait(old[0].propose(())).unwrap();
     let count = read(&old[0], |counter| counter.count);
     stop(old);
 

@@ -12,7 +12,7 @@ use littleraft::status::{Campaign, Event, RaftEvent};
 use littleraft::{Context, Replica};
 
 use crate::common::hosts::{Hosts, await_status, await_stop, find_leader};
-use crate::common::{outcome, prepared, test_config, until};
+use crate::common::{prepared, test_config, until, wait};
 
 /// A state machine that sums the lengths of its commands. The sum is shared with the test, which
 /// can corrupt it.
@@ -50,7 +50,7 @@ impl RawStateMachine for Sum {
 /// Proposes an empty command to trigger a comparison, because digests are compared only after new
 /// commands have been applied.
 fn trigger_comparison(replica: &Replica<Sum>) {
-    outcome(replica.propose("".into())).expect("a majority should be up");
+    wait(replica.propose("".into())).expect("a majority should be up");
 }
 
 /// Waits for the replica's next matching digest.
@@ -83,7 +83,7 @@ fn flipped_bit_stops_leader() {
     let index = find_leader(&replicas);
     let leader = &replicas[index];
     let other = &replicas[(index + 1) % 3];
-    assert_eq!(outcome(leader.propose("three".into())), Ok(5));
+    assert_eq!(wait(leader.propose("three".into())), Ok(5));
     replicas.iter().for_each(compare);
 
     states[index].fetch_xor(1 << 40, Ordering::SeqCst);
@@ -98,6 +98,6 @@ fn flipped_bit_stops_leader() {
     await_status(other, |status| {
         status.leader.is_some_and(|new| new != leader.id())
     });
-    assert_eq!(outcome(other.propose("more".into())), Ok(9));
+    assert_eq!(wait(other.propose("more".into())), Ok(9));
     compare(other);
 }

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::common::hosts::{Hosts, await_status, await_voters, commands};
-use crate::common::{Journal, outcome, stop, test_config};
+use crate::common::{Journal, stop, test_config, wait};
 
 const ROUND_TRIP: Duration = Duration::from_millis(250);
 const WRITE_INTERVAL: Duration = Duration::from_millis(10);
@@ -31,13 +31,13 @@ fn write_steadily(replica: &Replica<Journal>) -> JoinSet<()> {
 }
 
 fn change(replica: &Replica<Journal>, change: MemberChange) {
-    outcome(replica.change_members(change)).unwrap();
+    wait(replica.change_members(change)).unwrap();
 }
 
 #[test]
 fn distant_member_regains_its_vote_after_a_wipe() {
     let hosts = Hosts::new();
-    let [first, _second, third] = hosts.three();
+    let [first, _second, third] = hosts.start_three();
     let _writes = write_steadily(&first);
     stop([third]);
     hosts.wipe(3);
@@ -47,7 +47,7 @@ fn distant_member_regains_its_vote_after_a_wipe() {
 #[test]
 fn distant_learner_is_promoted_and_leads_with_a_priority() {
     let hosts = Hosts::new();
-    let [first, _second, _third] = hosts.three();
+    let [first, _second, _third] = hosts.start_three();
     let _writes = write_steadily(&first);
     change(&first, MemberChange::new().add_learner(4, hosts.address(4)));
     let fourth = join_with_delay(&hosts, 4);

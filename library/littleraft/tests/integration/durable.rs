@@ -11,8 +11,8 @@ use tempfile::TempDir;
 
 use crate::common::hosts::Hosts;
 use crate::common::{
-    Journal, await_entry, await_start, outcome, prepared, read_commands, stop, test_builder,
-    test_config, until_some,
+    Journal, await_joined, await_start, prepared, read_commands, stop, test_builder, test_config,
+    until_some, wait,
 };
 
 #[test]
@@ -24,7 +24,7 @@ fn three_replicas_agree_and_survive_restart() {
             .map(|id| hosts.start(hosts.initial(id, 3)))
             .collect();
         for (i, command) in expected.iter().enumerate() {
-            let applied = outcome(cluster[i % 3].propose(command.clone().into()));
+            let applied = wait(cluster[i % 3].propose(command.clone().into()));
             assert_eq!(applied, Ok(i + 1));
         }
         for replica in &cluster {
@@ -53,7 +53,7 @@ fn restart_restores_snapshot_and_replays_log() {
     };
     let replica = start();
     for i in 0..110 {
-        assert_eq!(outcome(replica.propose(format!("{i}").into())), Ok(i + 1));
+        assert_eq!(wait(replica.propose(format!("{i}").into())), Ok(i + 1));
     }
     let snapshots = hosts.data(1).join("snapshots");
     until_some("two snapshots", || {
@@ -62,7 +62,7 @@ fn restart_restores_snapshot_and_replays_log() {
     });
     stop([replica]);
     let replica = start();
-    let restored = outcome(replica.read(|journal| (journal.commands.len(), journal.restored)));
+    let restored = wait(replica.read(|journal| (journal.commands.len(), journal.restored)));
     assert_eq!(restored, Ok((110, 1)));
 }
 
@@ -88,10 +88,7 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
     // By the third snapshot, the log has been compacted up to one of the earlier snapshots.
     until_some("three snapshots", || {
         count += 1;
-        assert_eq!(
-            outcome(replica.propose(format!("{count}").into())),
-            Ok(count)
-        );
+        assert_eq!(wait(replica.propose(format!("{count}").into())), Ok(count));
         let first = hosts.snapshots(1).first().cloned()?;
         let index = first.file_name()?.to_str()?.split('-').next()?;
         (u64::from_str_radix(index, 16).ok()? > 30).then_some(())
@@ -156,7 +153,7 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
     // Each host runs replica 1 of another cluster.
     let start = |host| {
         let builder = hosts
-            .on(host, 1)
+            .builder_on(host, 1)
             .members([(1, hosts.address(host))])
             .config(test_config(|config| config.snapshot_entries = 20));
         builder.start(Journal::default).and_then(await_start)
@@ -165,15 +162,15 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
     let replica = start(1).expect("replica should start");
     let acknowledged: Vec<String> = (0..15).map(|number| format!("a {number}")).collect();
     for command in &acknowledged {
-        outcome(replica.propose(command.clone().into())).expect("proposal should succeed");
+        wait(replica.propose(command.clone().into())).expect("proposal should succeed");
     }
     stop([replica]);
     let replica = start(2).expect("replica should start");
     for number in 0..50 {
-        outcome(replica.propose(format!("b {number}").into())).expect("proposal should succeed");
+        wait(replica.propose(format!("b {number}").into())).expect("proposal should succeed");
     }
     // Stopping cancels a snapshot that is still being saved, so wait for one.
-    outcome(replica.take_snapshot()).expect("snapshot should succeed");
+    wait(replica.take_snapshot()).expect("snapshot should succeed");
     stop([replica]);
 
     let foreign = hosts.snapshots(2).pop().expect("a snapshot should exist");
@@ -206,9 +203,9 @@ fn state_machine_panic_stops_replica_and_keeps_acknowledged_writes() {
             .expect("replica should start")
     };
     let replica = start();
-    assert_eq!(outcome(replica.propose("one".into())), Ok(1));
-    assert_eq!(outcome(replica.propose("two".into())), Ok(2));
-    let result = outcome(replica.propose("panic".into()));
+    assert_eq!(wait(replica.propose("one".into())), Ok(1));
+    assert_eq!(wait(replica.propose("two".into())), Ok(2));
+    let result = wait(replica.propose("panic".into()));
     assert_eq!(result, Err(ProposeError::Unknown(UnknownCause::Stopped)));
     let reason = until_some("the replica stops", || replica.status().stopped);
     assert!(reason.is_failure());
@@ -325,7 +322,7 @@ fn directory_or_port_in_use_is_reported() {
     assert!(error.to_string().contains("in use"), "{error}");
     stop([first]);
     assert_eq!(
-        outcome(hosts.start(hosts.initial(1, 1)).propose("free".into())),
+        wait(hosts.start(hosts.initial(1, 1)).propose("free".into())),
         Ok(1)
     );
 }
@@ -337,7 +334,7 @@ fn cluster_survives_leader_failure() {
         .map(|id| Some(hosts.start(hosts.initial(id, 3))))
         .collect();
     assert_eq!(
-        outcome(
+        wait(
             cluster[0]
                 .as_ref()
                 .expect("replica should be running")
@@ -345,7 +342,7 @@ fn cluster_survives_leader_failure() {
         ),
         Ok(1)
     );
-    cluster.iter().flatten().for_each(await_entry);
+    cluster.iter().flatten().for_each(await_joined);
     let leader = until_some("a leader", || {
         cluster.iter().position(|replica| {
             let replica = replica.as_ref().expect("replica should be running");
@@ -364,7 +361,7 @@ fn cluster_survives_leader_failure() {
         let new = other.status().leader?;
         (new.0 != leader as u64 + 1).then_some(())
     });
-    assert_eq!(outcome(other.propose("b".into())), Ok(2));
+    assert_eq!(wait(other.propose("b".into())), Ok(2));
     cluster[leader] = Some(hosts.start(hosts.initial(leader as u64 + 1, 3)));
     let restarted = cluster[leader].as_ref().expect("replica should be running");
     assert_eq!(read_commands(restarted), ["a", "b"]);

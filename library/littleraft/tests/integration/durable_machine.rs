@@ -13,8 +13,8 @@ use tempfile::TempDir;
 use crate::common::durable::{Counter, Disk};
 use crate::common::log::{is_compacted, offline_log};
 use crate::common::{
-    VirtualTime, await_entry, outcome, prepared, stop, test_builder, test_config, timing, until,
-    until_some,
+    VirtualTime, await_joined, prepared, stop, test_builder, test_config, timing, until,
+    until_some, wait,
 };
 
 #[test]
@@ -38,7 +38,7 @@ fn durable_state_machine_applies_once_and_serves_snapshots() {
             .expect("replica should start")
     };
     let [first, second, third] = [1, 2, 3].map(start);
-    [&first, &second, &third].into_iter().for_each(await_entry);
+    [&first, &second, &third].into_iter().for_each(await_joined);
     stop([third]);
     let leader = until_some("a leader", || {
         let is_leader = |replica: &&Replica<Counter>| replica.status().state == State::Leader;
@@ -50,12 +50,12 @@ fn durable_state_machine_applies_once_and_serves_snapshots() {
     until("the log is compacted", || {
         for _ in 0..1_000 {
             total += 1;
-            assert_eq!(outcome(first.propose("+1".into())), Ok(total));
+            assert_eq!(wait(first.propose("+1".into())), Ok(total));
         }
         is_compacted(leader, 1)
     });
     let third = start(3);
-    let counts = outcome(third.read(|counter| (counter.count, counter.applied_here)));
+    let counts = wait(third.read(|counter| (counter.count, counter.applied_here)));
     let (count, applied) = counts.expect("read should succeed");
     assert_eq!(count, total);
     assert!(
@@ -64,22 +64,22 @@ fn durable_state_machine_applies_once_and_serves_snapshots() {
     );
     let recipients = |counter: &Counter| counter.recipients.lock().clone();
     let recipients = [&first, &second]
-        .map(|replica| outcome(replica.read(recipients)).expect("read should succeed"));
+        .map(|replica| wait(replica.read(recipients)).expect("read should succeed"));
     assert!(recipients.concat().contains(&third.id()));
     // The received snapshot is deleted once the state machine reports its durable position.
     for _ in 0..100 {
         total += 1;
-        assert_eq!(outcome(first.propose("+1".into())), Ok(total));
+        assert_eq!(wait(first.propose("+1".into())), Ok(total));
     }
     for replica in [&first, &second, &third] {
-        assert_eq!(outcome(replica.read(|counter| counter.count)), Ok(total));
+        assert_eq!(wait(replica.read(|counter| counter.count)), Ok(total));
     }
     stop([first, second, third]);
     let snapshots = offline_log(logs[2].clone(), "little-raft-3").snapshots();
     assert_eq!(snapshots.list().expect("listing should succeed"), []);
     let restarted = [start(1), start(2), start(3)];
     for replica in &restarted {
-        let counts = outcome(replica.read(|counter| (counter.count, counter.applied_here)));
+        let counts = wait(replica.read(|counter| (counter.count, counter.applied_here)));
         assert_eq!(counts, Ok((total, 0)));
     }
 }
@@ -102,14 +102,11 @@ fn durable_state_machine_restarts_after_compaction() {
     };
     let replica = start();
     for total in 1..=50 {
-        assert_eq!(
-            outcome(replica.propose(vec![0; 100 << 10].into())),
-            Ok(total)
-        );
+        assert_eq!(wait(replica.propose(vec![0; 100 << 10].into())), Ok(total));
     }
     stop([replica]);
     let replica = start();
-    assert_eq!(outcome(replica.propose("+1".into())), Ok(51));
+    assert_eq!(wait(replica.propose("+1".into())), Ok(51));
     stop([replica]);
 
     let log = offline_log(RealDisk, &data_dir);
@@ -134,7 +131,7 @@ fn durable_state_machine_respects_retained_bytes() {
         .expect("replica should start");
     let command = vec![0; 100 << 10];
     for total in 1..=50 {
-        assert_eq!(outcome(replica.propose(command.clone().into())), Ok(total));
+        assert_eq!(wait(replica.propose(command.clone().into())), Ok(total));
     }
     let last = replica.status().last_index;
     until("the log is compacted", || is_compacted(&replica, last - 32));
@@ -159,7 +156,7 @@ fn state_ahead_of_its_own_log_is_corruption() {
     };
     let add_one = |total| {
         let replica = start(&log).expect("starts");
-        assert_eq!(outcome(replica.propose("+1".into())), Ok(total));
+        assert_eq!(wait(replica.propose("+1".into())), Ok(total));
         stop([replica]);
     };
     add_one(1);

@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 
 use crate::common::hosts::Hosts;
 use crate::common::{
-    Journal, TIMEOUT, VirtualTime, await_start, members, outcome, stop, test_builder, timing,
-    until, until_some,
+    Journal, TIMEOUT, VirtualTime, await_start, members, stop, test_builder, timing, until,
+    until_some, wait,
 };
 
 /// All observed events, each with the id of its replica.
@@ -52,7 +52,7 @@ fn fsyncs_round_trips_and_traffic_are_reported() {
         let builder = builder.observer(events.listener(id));
         hosts.start(builder)
     });
-    outcome(replicas[0].propose("a".into())).expect("proposal should succeed");
+    wait(replicas[0].propose("a".into())).expect("proposal should succeed");
     events.await_any(
         "an fsync",
         |_, event| matches!(event, Event::Synced(time) if *time > Duration::ZERO),
@@ -89,7 +89,7 @@ fn panicking_observer_does_not_stop_replica() {
         hosts.start(builder)
     });
     until_some("a command is applied", || {
-        outcome(replicas[0].propose("a".into())).ok()
+        wait(replicas[0].propose("a".into())).ok()
     });
     stop(replicas);
 }
@@ -105,14 +105,14 @@ fn disk_full_and_disk_free_are_reported() {
         .observer(events.listener(1))
         .start(Journal::default)
         .expect("replica should start");
-    outcome(replica.propose("a".into())).expect("proposal should succeed");
+    wait(replica.propose("a".into())).expect("proposal should succeed");
     disk.fill();
     // The command exceeds the preallocated segments.
     let pending = replica.propose(vec![0; 3 << 20].into());
     events.await_from(1, "the full disk", |event| matches!(event, Event::DiskFull));
     disk.free_space();
     events.await_from(1, "room", |event| matches!(event, Event::DiskFree));
-    outcome(pending).expect("proposal should succeed once there is space");
+    wait(pending).expect("proposal should succeed once there is space");
 }
 
 /// The only voter has no successor, so it stops without transferring leadership.
@@ -134,7 +134,7 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
         .start(Journal::default)
         .and_then(await_start)
         .unwrap();
-    outcome(leader.change_members(MemberChange::new().add_learner(2, &hosts[1].1))).unwrap();
+    wait(leader.change_members(MemberChange::new().add_learner(2, &hosts[1].1))).unwrap();
     events.await_from(1, "the failed dial", |event| {
         matches!(event, Event::Disconnected(..))
     });
@@ -144,7 +144,7 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
         .start(Journal::default)
         .and_then(await_start)
         .unwrap();
-    outcome(learner.read(|_| ())).unwrap();
+    wait(learner.read(|_| ())).unwrap();
     events.await_from(1, "the connection", |event| {
         matches!(event, Event::Reconnected(_))
     });
@@ -179,13 +179,13 @@ fn stopping_leader_notifies_its_followers() {
         .members([(1, "one")])
         .start(Journal::default)
         .unwrap();
-    outcome(leader.change_members(MemberChange::new().add_learner(2, "two"))).unwrap();
+    wait(leader.change_members(MemberChange::new().add_learner(2, "two"))).unwrap();
     let learner = builder(2)
         .address("two")
         .join(["one"])
         .start(Journal::default)
         .unwrap();
-    outcome(learner.read(|_| ())).unwrap();
+    wait(learner.read(|_| ())).unwrap();
     stop([leader]);
     events.await_from(2, "an early election", |event| {
         matches!(

@@ -4,7 +4,7 @@ use littleraft::error::ReadError;
 use littleraft::raw::EntryKind;
 use littleraft::request::ProposeOptions;
 
-use crate::common::{Journals, outcome, test_config, until};
+use crate::common::{Journals, test_config, until, wait};
 
 #[test]
 fn follower_exports_applied_commands_in_order() {
@@ -14,14 +14,14 @@ fn follower_exports_applied_commands_in_order() {
     let propose = |number: usize| {
         // These commands are large enough to require several exports.
         let command = number.to_string().repeat(50_000);
-        let committed = outcome(leader.propose_with(command.clone().into(), ProposeOptions::new()));
+        let committed = wait(leader.propose_with(command.clone().into(), ProposeOptions::new()));
         (committed.unwrap().index, command.into())
     };
     let expected = Vec::from_iter((0..20).map(propose)).split_off(2);
     let mut next = expected[0].0;
     let mut exported = Vec::new();
     until("all commands are exported", || {
-        for entry in outcome(follower.export_entries(next, 256 << 10)).unwrap() {
+        for entry in wait(follower.export_entries(next, 256 << 10)).unwrap() {
             next = entry.position.index + 1;
             assert!(follower.status().applied >= entry.position.index);
             if entry.kind == EntryKind::Command {
@@ -38,15 +38,15 @@ fn follower_exports_applied_commands_in_order() {
 fn write_and_compact(cluster: &Journals) -> u64 {
     let replica = cluster.at(1);
     for _ in 0..30 {
-        outcome(replica.propose("+".into())).expect("proposal should succeed");
-        outcome(replica.take_snapshot()).expect("snapshot should succeed");
+        wait(replica.propose("+".into())).expect("proposal should succeed");
+        wait(replica.take_snapshot()).expect("snapshot should succeed");
     }
     replica.status().applied - 9
 }
 
 /// Returns the index of the first entry in an export that starts at `index`.
 fn first_exported(cluster: &Journals, index: u64) -> Result<u64, ReadError> {
-    outcome(cluster.at(1).export_entries(index, 1)).map(|entries| entries[0].position.index)
+    wait(cluster.at(1).export_entries(index, 1)).map(|entries| entries[0].position.index)
 }
 
 #[test]

@@ -10,13 +10,13 @@ use littleraft::error::{ProposeError, ReadError, StopReason, Unavailable, Unknow
 use littleraft::status::{State, Status};
 use littleraft_test_support::FaultyDisk;
 
-use crate::common::{Journals, outcome, response, test_config, timing, until, until_some};
+use crate::common::{Journals, response, test_config, timing, until, until_some, wait};
 
 #[test]
 fn panicking_command_stops_replica_and_fails_requests() {
     let cluster = Journals::new(1);
     cluster.leader();
-    let before = outcome(cluster.at(1).propose("fine".into()));
+    let before = wait(cluster.at(1).propose("fine".into()));
     assert_eq!(before, Ok(1));
     let status = until_some("all entries are applied", || {
         let status = cluster.at(1).status();
@@ -24,7 +24,7 @@ fn panicking_command_stops_replica_and_fails_requests() {
     });
     let pending = cluster.at(1).propose("panic".into());
     assert_eq!(
-        outcome(pending),
+        wait(pending),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
     let reason = until_some("the replica stops", || cluster.at(1).status().stopped);
@@ -32,15 +32,15 @@ fn panicking_command_stops_replica_and_fails_requests() {
     let text = "injected panic".into();
     assert_eq!(reason, StopReason::Command { index, text });
     assert_eq!(
-        outcome(cluster.at(1).propose("late".into())),
+        wait(cluster.at(1).propose("late".into())),
         Err(Unavailable::Stopped.into())
     );
     assert_eq!(
-        outcome(cluster.at(1).read(|_| ())),
+        wait(cluster.at(1).read(|_| ())),
         Err(Unavailable::Stopped.into())
     );
     assert_eq!(
-        outcome(cluster.at(1).read_stale(|_| ())).map(|stale| stale.value),
+        wait(cluster.at(1).read_stale(|_| ())).map(|stale| stale.value),
         Err(Unavailable::Stopped.into())
     );
 }
@@ -49,42 +49,42 @@ fn panicking_command_stops_replica_and_fails_requests() {
 fn panicking_read_does_not_stop_replica() {
     let cluster = Journals::new(1);
     let pending = cluster.at(1).read(|_| -> u8 { panic!("injected panic") });
-    assert_eq!(outcome(pending), Err(ReadError::Panicked));
-    assert_eq!(outcome(cluster.at(1).propose("on".into())), Ok(1));
+    assert_eq!(wait(pending), Err(ReadError::Panicked));
+    assert_eq!(wait(cluster.at(1).propose("on".into())), Ok(1));
 }
 
 #[test]
 fn proposal_from_inside_read_completes() {
     let cluster = Journals::new(1);
     let replica = cluster.at(1).clone();
-    let pending = outcome(cluster.at(1).read(move |_| replica.propose("inner".into())))
+    let pending = wait(cluster.at(1).read(move |_| replica.propose("inner".into())))
         .expect("read should succeed");
-    assert_eq!(outcome(pending), Ok(1));
+    assert_eq!(wait(pending), Ok(1));
 }
 
 #[test]
 fn replica_can_be_stopped_from_inside_read() {
     let cluster = Journals::new(1);
     let replica = cluster.at(1).clone();
-    let stopping = outcome(cluster.at(1).read(move |_| replica.stop()));
-    assert_eq!(outcome(stopping.expect("read should succeed")), Ok(()));
+    let stopping = wait(cluster.at(1).read(move |_| replica.stop()));
+    assert_eq!(wait(stopping.expect("read should succeed")), Ok(()));
     let reason = until_some("the replica stops", || cluster.at(1).status().stopped);
     assert_eq!(reason, StopReason::Requested);
-    assert_eq!(outcome(cluster.at(1).stop()), Ok(()), "again");
+    assert_eq!(wait(cluster.at(1).stop()), Ok(()), "again");
 }
 
 #[test]
 fn oversized_command_is_rejected() {
     let cluster = Journals::new(1);
-    let huge = outcome(cluster.at(1).propose(vec![0; 17 << 20].into()));
+    let huge = wait(cluster.at(1).propose(vec![0; 17 << 20].into()));
     let Err(ProposeError::TooLarge { max_bytes, .. }) = huge else {
         panic!("{huge:?}")
     };
     let bytes = max_bytes + 1;
-    let rejected = outcome(cluster.at(1).propose(vec![0; bytes].into()));
+    let rejected = wait(cluster.at(1).propose(vec![0; bytes].into()));
     assert_eq!(rejected, Err(ProposeError::TooLarge { bytes, max_bytes }));
     assert_eq!(
-        outcome(cluster.at(1).propose(vec![b'x'; max_bytes].into())),
+        wait(cluster.at(1).propose(vec![b'x'; max_bytes].into())),
         Ok(1)
     );
 }
@@ -98,7 +98,7 @@ fn partitioned_leader_limits_uncommitted_bytes() {
     let leader = cluster.leader();
     cluster.hub.isolate(leader);
     let _accepted = cluster.at(leader).propose(vec![b'x'; max_bytes].into());
-    let rejected = outcome(cluster.at(leader).propose("one more".into()));
+    let rejected = wait(cluster.at(leader).propose("one more".into()));
     assert_eq!(rejected, Err(Unavailable::Busy.into()));
 }
 
@@ -113,13 +113,13 @@ fn stop_fails_pending_requests_with_accurate_outcomes() {
     });
     let queued = cluster.at(leader).propose("parked".into());
     let read = cluster.at(leader).read(|_| ());
-    assert_eq!(outcome(cluster.at(leader).stop()), Ok(()));
+    assert_eq!(wait(cluster.at(leader).stop()), Ok(()));
     assert_eq!(
-        outcome(appended),
+        wait(appended),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
-    assert_eq!(outcome(queued), Err(Unavailable::Stopped.into()));
-    assert_eq!(outcome(read), Err(Unavailable::Stopped.into()));
+    assert_eq!(wait(queued), Err(Unavailable::Stopped.into()));
+    assert_eq!(wait(read), Err(Unavailable::Stopped.into()));
     assert_eq!(
         cluster.at(leader).status().stopped,
         Some(StopReason::Requested)
@@ -138,10 +138,10 @@ fn entry_committed_by_new_leader_gets_response() {
         election: Duration::from_secs(2),
         ..timing()
     };
-    outcome(cluster.at(old).set_timing(long_election)).expect("timing should be valid");
+    wait(cluster.at(old).set_timing(long_election)).expect("timing should be valid");
     let old = cluster.leader();
     // After this proposal, the leader has a match index for at least one follower.
-    assert_eq!(outcome(cluster.at(old).propose("first".into())), Ok(1));
+    assert_eq!(wait(cluster.at(old).propose("first".into())), Ok(1));
     let others = (1..=3).filter(|id| *id != old);
     others.for_each(|id| cluster.hub.cut(id, old));
     let before = cluster.at(old).status().last_index;
@@ -169,27 +169,27 @@ fn full_disk_rejects_proposals_and_recovers() {
     let disk = FaultyDisk::in_memory();
     let cluster = Journals::with(1, |builder| builder.disk(disk.clone()));
     let replica = cluster.at(1);
-    assert_eq!(outcome(replica.propose("1".into())), Ok(1));
+    assert_eq!(wait(replica.propose("1".into())), Ok(1));
     until_some("the second segment is preallocated", || {
         disk.device(Path::new("little-raft-1/0000000000000002.wal"))
     });
     disk.fill();
-    let mut count = outcome(replica.propose(vec![0; 1 << 20].into()))
+    let mut count = wait(replica.propose(vec![0; 1 << 20].into()))
         .expect("the entry should fit in the reserved space");
     // The log detects the full disk in the background, when it preallocates the third segment.
     let error = until_some("a proposal is rejected", || {
-        let result = outcome(replica.propose("3".into()));
+        let result = wait(replica.propose("3".into()));
         count += usize::from(result.is_ok());
         result.err()
     });
     assert_eq!(error, Unavailable::DiskFull.into());
     assert_eq!(
-        outcome(replica.read(|journal| journal.commands.len())),
+        wait(replica.read(|journal| journal.commands.len())),
         Ok(count)
     );
     disk.free_space();
     until_some("proposals succeed again", || {
-        outcome(cluster.at(1).propose("4".into())).ok()
+        wait(cluster.at(1).propose("4".into())).ok()
     });
 }
 
@@ -197,10 +197,10 @@ fn full_disk_rejects_proposals_and_recovers() {
 fn log_failure_stops_replica_with_reason() {
     let disk = FaultyDisk::in_memory();
     let cluster = Journals::with(1, |builder| builder.disk(disk.clone()));
-    assert_eq!(outcome(cluster.at(1).propose("1".into())), Ok(1));
+    assert_eq!(wait(cluster.at(1).propose("1".into())), Ok(1));
     disk.fail_appends();
     assert_eq!(
-        outcome(cluster.at(1).propose("2".into())),
+        wait(cluster.at(1).propose("2".into())),
         Err(ProposeError::Unknown(UnknownCause::Stopped))
     );
     let reason = until_some("the replica stops", || cluster.at(1).status().stopped);

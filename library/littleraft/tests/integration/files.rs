@@ -6,7 +6,7 @@ use littleraft::error::StartError;
 
 use crate::common::hosts::{Hosts, await_healthy};
 use crate::common::store::Mode;
-use crate::common::{outcome, overwrite, stop};
+use crate::common::{overwrite, stop, wait};
 
 #[test]
 fn files_of_the_application_survive_a_repair() {
@@ -26,8 +26,8 @@ fn files_of_the_application_survive_a_repair() {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, "mine").unwrap();
     }
-    let [_first, _second, third] = hosts.three();
-    outcome(third.take_snapshot()).unwrap();
+    let [_first, _second, third] = hosts.start_three();
+    wait(third.take_snapshot()).unwrap();
     stop([third]);
     fs::remove_file(hosts.data(3).join("manifest")).unwrap();
     let third = hosts.start(hosts.initial(3, 3));
@@ -78,7 +78,7 @@ fn no_file_looks_like_a_text_log() {
 #[test]
 fn flipped_bit_in_the_format_version_is_repaired() {
     let hosts = Hosts::new();
-    let [_first, _second, third] = hosts.three();
+    let [_first, _second, third] = hosts.start_three();
     stop([third]);
     overwrite(&hosts.data(3).join("identity"), 10, &[4]);
     await_healthy(&hosts.start(hosts.initial(3, 3)));

@@ -22,7 +22,7 @@ use littleraft_core::message::Body;
 use littleraft_test_support::Watchdog;
 use tempfile::TempDir;
 
-use crate::common::{outcome, response, stop, test_builder, test_config, until};
+use crate::common::{response, stop, test_builder, test_config, until, wait};
 
 /// The state machine that wrote the data directory fixture. Like the fixture, it must never change.
 #[derive(Default)]
@@ -82,15 +82,15 @@ fn write_directory_fixture() {
         builder.start(Journal::default).expect("starts")
     };
     let mut replica = start();
-    let mut session = outcome(replica.register_session()).expect("registers");
+    let mut session = wait(replica.register_session()).expect("registers");
     for count in 1..=60 {
         let mut options = ProposeOptions::new();
         if [11, 51].contains(&count) {
             options = options.request_id(session.next_request_id());
         }
-        outcome(replica.propose_with(format!("command {count}").into(), options)).expect("commits");
+        wait(replica.propose_with(format!("command {count}").into(), options)).expect("commits");
         if [20, 40].contains(&count) {
-            outcome(replica.take_snapshot()).expect("saves");
+            wait(replica.take_snapshot()).expect("saves");
         } else if count == 45 {
             stop([replica]);
             replica = start();
@@ -99,12 +99,12 @@ fn write_directory_fixture() {
     let learners = MemberChange::new()
         .add_learner(2, "two:7002")
         .add_learner(3, "three:7003");
-    outcome(replica.change_members(learners.set_priority(1, 3))).expect("changes");
+    wait(replica.change_members(learners.set_priority(1, 3))).expect("changes");
     let timing = Timing {
         heartbeat: Duration::from_millis(30),
         election: Duration::from_millis(300),
     };
-    outcome(replica.set_timing(timing)).expect("changes");
+    wait(replica.set_timing(timing)).expect("changes");
     until("a digest", || replica.status().last_matching_digest > 60);
     stop([replica]);
     fs::write(dir.join("session"), session.id().to_string()).expect("writes");
@@ -125,7 +125,7 @@ fn data_directory_fixture_is_readable() {
         .start(Journal::default)
         .expect("replica should start");
 
-    let commands = outcome(replica.read(|journal| journal.0.clone()));
+    let commands = wait(replica.read(|journal| journal.0.clone()));
     let expected: Vec<String> = (1..=60).map(|number| format!("command {number}")).collect();
     assert_eq!(commands, Ok(expected));
 
@@ -164,7 +164,7 @@ fn data_directory_fixture_is_readable() {
         );
         assert_eq!(response(retried), Ok(count));
     }
-    assert_eq!(outcome(replica.propose("command 61".into())), Ok(61));
+    assert_eq!(wait(replica.propose("command 61".into())), Ok(61));
 }
 
 fn write_message_fixture() {

@@ -14,13 +14,13 @@ use crate::common::hosts::{
     FIRST, Hosts, SHORT_TIMEOUT, await_healthy, await_joining, await_rejection, commands,
     with_short_timeout, with_token,
 };
-use crate::common::{Journal, await_entry, outcome, stop};
+use crate::common::{Journal, await_joined, stop, wait};
 
 /// Forms a cluster of three idle replicas, and waits until all have applied the first command.
 fn initialized(hosts: &Hosts) -> [Replica<Journal>; 3] {
     let replicas = [1, 2, 3].map(|id| hosts.start(hosts.idle(id)));
-    outcome(replicas[0].initialize(hosts.members(3))).unwrap();
-    assert_eq!(outcome(replicas[0].propose(FIRST.into())), Ok(1));
+    wait(replicas[0].initialize(hosts.members(3))).unwrap();
+    assert_eq!(wait(replicas[0].propose(FIRST.into())), Ok(1));
     replicas.iter().for_each(await_healthy);
     replicas
 }
@@ -29,18 +29,18 @@ fn initialized(hosts: &Hosts) -> [Replica<Journal>; 3] {
 fn request_on_an_idle_replica_times_out_with_a_reason() {
     let hosts = Hosts::new();
     let replica = hosts.start(with_short_timeout(hosts.idle(1)));
-    let proposed = outcome(replica.propose("a".into()));
+    let proposed = wait(replica.propose("a".into()));
     let idle = || Unavailable::Joining(JoinError::Idle.into());
     assert_eq!(proposed, Err(idle().into()));
-    assert_eq!(outcome(replica.read(|_| ())), Err(idle().into()));
+    assert_eq!(wait(replica.read(|_| ())), Err(idle().into()));
     let change = MemberChange::new().remove(2).timeout(SHORT_TIMEOUT);
-    assert_eq!(outcome(replica.change_members(change)), Err(idle().into()));
+    assert_eq!(wait(replica.change_members(change)), Err(idle().into()));
     assert_eq!(
-        outcome(replica.transfer_leadership(None)),
+        wait(replica.transfer_leadership(None)),
         Err(Unavailable::NoLeader.into())
     );
     assert_eq!(replica.status().joining, Some(JoinError::Idle));
-    assert_eq!(outcome(replica.stop()), Ok(()));
+    assert_eq!(wait(replica.stop()), Ok(()));
 }
 
 #[test]
@@ -48,12 +48,12 @@ fn initialize_on_any_member_bootstraps_all() {
     Hosts::on_each_transport(|hosts| {
         let [first, second, third] = [1, 2, 3].map(|id| hosts.start(hosts.idle(id)));
         let proposed = second.propose(FIRST.into());
-        outcome(third.initialize(hosts.members(3))).unwrap();
-        assert_eq!(outcome(proposed), Ok(1));
+        wait(third.initialize(hosts.members(3))).unwrap();
+        assert_eq!(wait(proposed), Ok(1));
 
         // The call has no effect on a member.
         await_healthy(&first);
-        outcome(first.initialize(hosts.members(1))).unwrap();
+        wait(first.initialize(hosts.members(1))).unwrap();
         assert_eq!(commands(&first), [FIRST]);
         assert_eq!(first.status().members.len(), 3);
     });
@@ -63,14 +63,14 @@ fn initialize_on_any_member_bootstraps_all() {
 fn wrong_initial_members_can_be_corrected() {
     let hosts = Hosts::new();
     let [first, second] = [1, 2].map(|id| hosts.start(hosts.idle(id)));
-    let error = outcome(second.initialize(hosts.members(1))).unwrap_err();
+    let error = wait(second.initialize(hosts.members(1))).unwrap_err();
     assert!(
         matches!(&error, StartError::Config(text) if text.contains("not among the members")),
         "{error}"
     );
     drop(second.initialize(hosts.members(3)));
     await_joining(&first, &JoinError::MissingMembers(vec![3.into()]));
-    outcome(second.initialize(hosts.members(2))).unwrap();
+    wait(second.initialize(hosts.members(2))).unwrap();
     assert_eq!(second.status().members.len(), 2);
 }
 
@@ -89,8 +89,8 @@ fn initialize_after_a_lost_volume_rejoins() {
     let proposed = first.propose("next".into());
     await_joining(&first, &JoinError::MissingMembers(vec![2.into(), 3.into()]));
     partition.heal();
-    outcome(initialized).unwrap();
-    assert_eq!(outcome(proposed), Ok(2));
+    wait(initialized).unwrap();
+    assert_eq!(wait(proposed), Ok(2));
     assert_eq!(commands(&second), [FIRST, "next"]);
 }
 
@@ -102,15 +102,15 @@ fn initialize_with_a_new_id_starts_no_second_cluster() {
     stop([first]);
     hosts.wipe(1);
 
-    let fourth = hosts.start(hosts.on(1, 4).idle(hosts.address(1)));
+    let fourth = hosts.start(hosts.builder_on(1, 4).idle(hosts.address(1)));
     let members = [(4, 1), (2, 2), (3, 3)].map(|(id, host)| (id, hosts.address(host)));
     let initialized = fourth.initialize(members);
     await_rejection(&fourth, &JoinRejection::AddressOf(1.into()));
     assert_eq!(fourth.status().cluster_id, 0);
 
     // The remedy that the rejection names.
-    outcome(second.change_members(MemberChange::new().replace(1, 4, hosts.address(1)))).unwrap();
-    outcome(initialized).unwrap();
+    wait(second.change_members(MemberChange::new().replace(1, 4, hosts.address(1)))).unwrap();
+    wait(initialized).unwrap();
     assert_eq!(commands(&fourth), [FIRST]);
 }
 
@@ -120,12 +120,12 @@ fn stop_after_initialize_does_not_prevent_additions() {
     let hosts = Hosts::new();
     let start = |id| hosts.start(with_token(hosts.idle(id), "production"));
     let first = start(1);
-    outcome(first.initialize(hosts.members(1))).unwrap();
+    wait(first.initialize(hosts.members(1))).unwrap();
     stop([first]);
 
     let [first, second] = [1, 2].map(start);
-    outcome(first.change_members(MemberChange::new().add(2, hosts.address(2)))).unwrap();
-    assert_eq!(outcome(second.propose("a".into())), Ok(1));
+    wait(first.change_members(MemberChange::new().add(2, hosts.address(2)))).unwrap();
+    assert_eq!(wait(second.propose("a".into())), Ok(1));
 }
 
 /// Only the founder has entered the cluster when all replicas stop.
@@ -137,12 +137,12 @@ fn stop_during_a_bootstrap_needs_no_second_initialize() {
         .idle(1)
         .cluster(Filter(hosts.hub().transport(1), accepts_nobody));
     let replicas = [founder, hosts.idle(2), hosts.idle(3)].map(|builder| hosts.start(builder));
-    outcome(replicas[0].initialize(hosts.members(3))).unwrap();
+    wait(replicas[0].initialize(hosts.members(3))).unwrap();
     assert_eq!(replicas[1].status().cluster_id, 0);
     stop(replicas);
 
     let replicas = [1, 2, 3].map(|id| hosts.start(hosts.idle(id)));
-    assert_eq!(outcome(replicas[2].propose(FIRST.into())), Ok(1));
+    assert_eq!(wait(replicas[2].propose(FIRST.into())), Ok(1));
     replicas.iter().for_each(await_healthy);
 }
 
@@ -155,7 +155,7 @@ fn emptied_idle_replica_is_added_after_a_recovery() {
     hosts.delete_data(2);
     let [first, second] = [1, 2].map(|id| hosts.start(hosts.idle(id)));
     await_rejection(&second, &JoinRejection::NotListed);
-    outcome(first.change_members(MemberChange::new().add(2, hosts.address(2)))).unwrap();
+    wait(first.change_members(MemberChange::new().add(2, hosts.address(2)))).unwrap();
     await_healthy(&second);
 }
 
@@ -164,7 +164,7 @@ fn rejected_invitation_is_explained_on_both_sides() {
     let hosts = Hosts::new();
     let first = hosts.start(with_token(hosts.initial(1, 1), "production"));
     let second = hosts.start(with_token(hosts.idle(2), "staging"));
-    outcome(first.change_members(MemberChange::new().add_learner(2, hosts.address(2)))).unwrap();
+    wait(first.change_members(MemberChange::new().add_learner(2, hosts.address(2)))).unwrap();
 
     let reason = "the cluster has a different token";
     hosts.await_report(1, &format!("cannot admit replica 2 at host-2: {reason}"));
@@ -174,12 +174,12 @@ fn rejected_invitation_is_explained_on_both_sides() {
     );
     await_rejection(&second, &JoinRejection::Token);
     let options = ProposeOptions::new().timeout(SHORT_TIMEOUT);
-    let error = outcome(second.propose_with("a".into(), options)).unwrap_err();
+    let error = wait(second.propose_with("a".into(), options)).unwrap_err();
     assert!(error.to_string().contains(reason), "{error}");
 
     // The replica can still start a cluster of its own.
-    outcome(second.initialize([(2, hosts.address(2))])).unwrap();
-    assert_eq!(outcome(second.propose("b".into())), Ok(1));
+    wait(second.initialize([(2, hosts.address(2))])).unwrap();
+    assert_eq!(wait(second.propose("b".into())), Ok(1));
     assert_ne!(second.status().cluster_id, first.status().cluster_id);
 }
 
@@ -190,12 +190,12 @@ fn idle_replica_is_added_with_metadata_and_another_spelling_of_its_address() {
     let change = MemberChange::new()
         .add(2, hosts.address(2).replace("127.0.0.1", "localhost"))
         .set_metadata(2, "https://two");
-    outcome(first.change_members(change)).unwrap();
-    assert_eq!(outcome(second.propose("a".into())), Ok(1));
+    wait(first.change_members(change)).unwrap();
+    assert_eq!(wait(second.propose("a".into())), Ok(1));
     assert_eq!(second.status().members[1].metadata, "https://two");
 
     let change = MemberChange::new().set_metadata(2, "x".repeat(5_000));
-    let error = outcome(first.change_members(change)).unwrap_err();
+    let error = wait(first.change_members(change)).unwrap_err();
     assert!(
         matches!(&error, MembersError::Invalid(text) if text.contains("too large")),
         "{error}"
@@ -210,8 +210,8 @@ fn first_command_of_an_added_replica_has_a_known_outcome() {
     for id in 2..=5 {
         let added = hosts.start_store(hosts.idle(id).import());
         let change = MemberChange::new().add_learner(id, hosts.address(id));
-        outcome(first.change_members(change)).unwrap();
-        await_entry(&added);
-        assert_eq!(outcome(added.propose(1)), Ok(id - 1));
+        wait(first.change_members(change)).unwrap();
+        await_joined(&added);
+        assert_eq!(wait(added.propose(1)), Ok(id - 1));
     }
 }

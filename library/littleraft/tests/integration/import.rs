@@ -13,7 +13,7 @@ use crate::common::hosts::{
     Hosts, await_rejection, await_status, await_voters, commands, with_token,
 };
 use crate::common::store::{Mode, Store, total};
-use crate::common::{Journal, TIMEOUT, await_entry, outcome, stop, test_config, time, until_some};
+use crate::common::{Journal, TIMEOUT, await_joined, stop, test_config, time, until_some, wait};
 
 /// Bootstraps a cluster of three, with an imported total of 100.
 fn imported(hosts: &Hosts) -> [Replica<Store>; 3] {
@@ -42,7 +42,7 @@ fn existing_data_is_rejected_unless_it_is_imported() {
         assert_existing_state(&hosts, hosts.initial(1, 1), mode);
 
         let first = start(hosts.initial(1, 1));
-        assert_eq!(outcome(first.propose(1)), Ok(101));
+        assert_eq!(wait(first.propose(1)), Ok(101));
         stop([first]);
         let replicas = [hosts.initial(1, 1), hosts.joining(2, 1)].map(start);
         assert_eq!(replicas.each_ref().map(total), [101; 2]);
@@ -59,7 +59,7 @@ fn founder_imports_for_all_initial_members() {
 
     let [first, second, third] = imported(&hosts);
     stop([first]);
-    assert_eq!(outcome(second.propose(1)), Ok(101));
+    assert_eq!(wait(second.propose(1)), Ok(101));
     assert_eq!(total(&third), 101);
 }
 
@@ -74,7 +74,7 @@ fn state_in_memory_is_imported_once() {
         hosts.track(hosts.initial(id, 2).import().start(filled).unwrap())
     };
     let replicas = [start(1, "old"), start(2, "ignored")];
-    assert_eq!(outcome(replicas[1].propose("new".into())), Ok(2));
+    assert_eq!(wait(replicas[1].propose("new".into())), Ok(2));
     stop(replicas);
     let replicas = [1, 2].map(|id| start(id, "other"));
     assert_eq!(replicas.each_ref().map(commands), [["old", "new"]; 2]);
@@ -120,9 +120,9 @@ fn interrupted_import_is_rejected_until_it_is_repeated() {
             Ok(store)
         };
         let first = hosts.idle(1).import().start_durable(open).unwrap();
-        let stale = outcome(first.read_stale(|store| store.current.total));
+        let stale = wait(first.read_stale(|store| store.current.total));
         assert_eq!(stale.map(|read| read.value), Ok(100));
-        outcome(first.initialize(hosts.members(1))).unwrap_err();
+        wait(first.initialize(hosts.members(1))).unwrap_err();
         stop([first]);
 
         match hosts.try_start_store(hosts.initial(1, 1), Mode::PerCommand) {
@@ -131,7 +131,7 @@ fn interrupted_import_is_rejected_until_it_is_repeated() {
             other => panic!("unexpected outcome: {other:?}"),
         }
         let replicas = [1, 2].map(|id| hosts.start_store(hosts.idle(id).import()));
-        outcome(replicas[0].initialize(hosts.members(2))).unwrap();
+        wait(replicas[0].initialize(hosts.members(2))).unwrap();
         assert_eq!(replicas.each_ref().map(total), [100; 2]);
     }
 }
@@ -141,14 +141,14 @@ fn interrupted_import_is_rejected_until_it_is_repeated() {
 fn import_of_a_backup_starts_a_separate_cluster() {
     let hosts = Hosts::new();
     let production = |builder: Builder<Store>| with_token(builder.import(), "production");
-    let [first, second, _third] = hosts.three_stores(production);
+    let [first, second, _third] = hosts.start_three_stores(production);
     stop([first]);
     copy_dir(&hosts.state(1), &hosts.state(4));
 
-    let staging = hosts.on(4, 1).idle(hosts.address(4)).import();
+    let staging = hosts.builder_on(4, 1).idle(hosts.address(4)).import();
     let staging = hosts.start_store(with_token(staging, "staging"));
-    outcome(staging.initialize([(1, hosts.address(4))])).unwrap();
-    assert_eq!(outcome(staging.propose(5)), Ok(105));
+    wait(staging.initialize([(1, hosts.address(4))])).unwrap();
+    assert_eq!(wait(staging.propose(5)), Ok(105));
     assert_ne!(staging.status().cluster_id, second.status().cluster_id);
     let first = hosts.start_store(production(hosts.initial(1, 3)));
     assert_eq!([&first, &second].map(total), [100; 2]);
@@ -157,7 +157,8 @@ fn import_of_a_backup_starts_a_separate_cluster() {
 #[test]
 fn copy_of_a_state_does_not_take_the_place_of_a_member() {
     let hosts = Hosts::new();
-    let [first, second, _third] = hosts.three_stores(|builder| with_token(builder, "production"));
+    let [first, second, _third] =
+        hosts.start_three_stores(|builder| with_token(builder, "production"));
     stop([first]);
     copy_dir(&hosts.state(1), &hosts.state(4));
     let before = second.status().members;
@@ -168,7 +169,7 @@ fn copy_of_a_state_does_not_take_the_place_of_a_member() {
             JoinRejection::OtherAddress(hosts.address(1).into()),
         ),
     ] {
-        let copy = hosts.on(4, 1).members(hosts.members(3)).import();
+        let copy = hosts.builder_on(4, 1).members(hosts.members(3)).import();
         let copy = hosts.start_store(with_token(copy, token));
         await_rejection(&copy, &reason);
         stop([copy]);
@@ -218,7 +219,7 @@ fn diverged_importer_rejoins_after_it_is_wiped() {
 fn sole_member_without_its_log_needs_an_import() {
     let hosts = Hosts::new();
     let first = hosts.start_store(hosts.initial(1, 1));
-    assert_eq!(outcome(first.propose(1)), Ok(1));
+    assert_eq!(wait(first.propose(1)), Ok(1));
     stop([first]);
     hosts.delete_log(1);
     let error = hosts
@@ -227,7 +228,7 @@ fn sole_member_without_its_log_needs_an_import() {
     assert!(matches!(error, StartError::StateWithoutLog), "{error}");
 
     let first = hosts.start_store(hosts.initial(1, 1).import());
-    assert_eq!(outcome(first.propose(10)), Ok(11));
+    assert_eq!(wait(first.propose(10)), Ok(11));
     assert_eq!(total(&hosts.start_store(hosts.joining(2, 1))), 11);
 }
 
@@ -239,8 +240,8 @@ fn witness_cluster_is_recovered_from_the_only_state() {
     let full = |id| hosts.start_store(hosts.initial(id, 3).config(witnesses()));
     let witness = hosts.start_witness(hosts.initial(3, 3).config(witnesses()));
     let replicas = [1, 2].map(full);
-    assert_eq!(outcome(replicas[0].propose(1)), Ok(1));
-    await_entry(&witness);
+    assert_eq!(wait(replicas[0].propose(1)), Ok(1));
+    await_joined(&witness);
     stop(replicas);
     hosts.delete_log(1);
     hosts.wipe(2);
@@ -255,7 +256,7 @@ fn witness_cluster_is_recovered_from_the_only_state() {
     fs::remove_file(hosts.member_file(1)).unwrap();
     let first = start_first();
     let second = hosts.start_store(hosts.idle(2));
-    outcome(first.change_members(MemberChange::new().add(2, hosts.address(2)))).unwrap();
+    wait(first.change_members(MemberChange::new().add(2, hosts.address(2)))).unwrap();
     await_voters(&second);
     assert_eq!(total(&second), 1);
 }

@@ -12,7 +12,7 @@ use littleraft_tools::recover::{Recovery, recover_cluster};
 
 use crate::common::filter::Filter;
 use crate::common::hosts::{Hosts, await_status, await_voters, commands};
-use crate::common::{Journal, await_entry, outcome, short_timing, stop, test_config, timing};
+use crate::common::{Journal, await_joined, short_timing, stop, test_config, timing, wait};
 
 fn factory(first: &str) -> impl FnMut() -> Journal + Send + use<> {
     let commands = vec![first.to_owned()];
@@ -46,7 +46,7 @@ fn repair_discards_what_the_factory_returns() {
     let mut states = vec![factory("once")(), Journal::default()];
     let replica = hosts.initial(3, 3).start(move || states.pop().unwrap());
     let replica = hosts.track(replica.unwrap());
-    outcome(replica.propose("once".into())).unwrap();
+    wait(replica.propose("once".into())).unwrap();
     replica.report_corruption(|_| Err(io::ErrorKind::InvalidData.into()));
     await_status(&replica, |status| status.repair.is_some());
     await_voters(&replica);
@@ -60,7 +60,7 @@ fn bootstrap_only(hosts: &Hosts) {
         let transport = Filter(hosts.hub().transport(id), is_joining);
         start(hosts, hosts.initial(id, 3).cluster(transport), "original")
     });
-    without_elections.iter().for_each(await_entry);
+    without_elections.iter().for_each(await_joined);
     assert_eq!(without_elections[0].status().last_index, 0);
     stop(without_elections);
 }
@@ -101,7 +101,7 @@ fn cluster_survives_losing_its_founder_before_the_first_entry() {
     hosts.wipe(1);
 
     let others = [2, 3].map(|id| start(&hosts, hosts.initial(id, 3), "original"));
-    outcome(others[0].propose("next".into())).unwrap();
+    wait(others[0].propose("next".into())).unwrap();
     let founder = start(&hosts, hosts.initial(1, 3), "changed");
     assert_eq!(commands(&founder), ["original", "next"]);
 }

@@ -17,8 +17,7 @@ use tempfile::TempDir;
 use crate::common::durable::{Counter, Disk};
 use crate::common::log::is_compacted;
 use crate::common::{
-    TIMEOUT, VirtualTime, outcome, prepared, stop, test_builder, test_config, time, timing,
-    until_some,
+    TIMEOUT, VirtualTime, prepared, stop, test_builder, test_config, time, timing, until_some, wait,
 };
 
 #[derive(Clone, Copy, PartialEq)]
@@ -110,7 +109,7 @@ impl Host {
             .members([(1, "")])
             .data_dir(dir.path().join("data"));
         let replica = self.start(builder);
-        outcome(replica.read(|_| ())).unwrap();
+        wait(replica.read(|_| ())).unwrap();
         replica
     }
 
@@ -124,7 +123,7 @@ impl Host {
     }
 }
 
-fn paused(replica: &Replica<Faulty>) -> ApplyError {
+fn await_pause(replica: &Replica<Faulty>) -> ApplyError {
     until_some("a pause", || {
         assert_eq!(replica.status().stopped, None);
         replica.status().apply_error
@@ -132,7 +131,7 @@ fn paused(replica: &Replica<Faulty>) -> ApplyError {
 }
 
 fn count(replica: &Replica<Faulty>) -> u64 {
-    outcome(replica.read(|machine| machine.0.count)).unwrap()
+    wait(replica.read(|machine| machine.0.count)).unwrap()
 }
 
 #[test]
@@ -143,16 +142,16 @@ fn failed_command_is_retried_without_repeating_others() {
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Apply, ErrorKind::Other);
     let commands = ["first", "write"].map(|command| replica.propose(command.into()));
-    assert_eq!(paused(&replica).kind, ErrorKind::Other);
+    assert_eq!(await_pause(&replica).kind, ErrorKind::Other);
     assert_eq!(
-        outcome(replica.propose("more".into())),
+        wait(replica.propose("more".into())),
         Err(Unavailable::ApplyPaused.into())
     );
 
     host.fault.clear();
-    assert_eq!(commands.map(outcome), [Ok(1), Ok(2)]);
+    assert_eq!(commands.map(wait), [Ok(1), Ok(2)]);
     assert_eq!(replica.status().apply_error, None);
-    assert_eq!(outcome(replica.propose("more".into())), Ok(3));
+    assert_eq!(wait(replica.propose("more".into())), Ok(3));
     stop([replica]);
 }
 
@@ -164,9 +163,9 @@ fn commit_is_retried_on_a_full_disk() {
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Commit, ErrorKind::StorageFull);
     let command = replica.propose("write".into());
-    paused(&replica);
+    await_pause(&replica);
     host.fault.clear();
-    assert_eq!(outcome(command), Ok(1));
+    assert_eq!(wait(command), Ok(1));
     assert_eq!(host.disk.at().0, 1);
     stop([replica]);
 }
@@ -177,16 +176,17 @@ fn read_when_sees_no_uncommitted_state_during_a_pause() {
     let host = Host::default();
     let dir = TempDir::new().unwrap();
     let replica = host.start_alone(&dir);
-    let wait = || replica.read_when(|machine| (machine.0.count > 0).then_some(machine.0.count));
-    let before = wait();
+    let read_count =
+        || replica.read_when(|machine| (machine.0.count > 0).then_some(machine.0.count));
+    let before = read_count();
     host.fault.set(Operation::Commit, ErrorKind::StorageFull);
     let _command = replica.propose("write".into());
-    paused(&replica);
-    let during = wait();
+    await_pause(&replica);
+    let during = read_count();
     time::sleep(TIMEOUT);
     assert!(!before.is_ready() && !during.is_ready());
     host.fault.clear();
-    assert_eq!([before, during].map(outcome), [Ok(1), Ok(1)]);
+    assert_eq!([before, during].map(wait), [Ok(1), Ok(1)]);
     stop([replica]);
 }
 
@@ -198,9 +198,9 @@ fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
     let replica = host.start_alone(&dir);
     host.fault.set(Operation::Apply, ErrorKind::StorageFull);
     let command = replica.propose("write".into());
-    paused(&replica);
-    assert_eq!(outcome(replica.stop()), Ok(()));
-    assert!(matches!(outcome(command), Err(ProposeError::Unknown(_))));
+    await_pause(&replica);
+    assert_eq!(wait(replica.stop()), Ok(()));
+    assert!(matches!(wait(command), Err(ProposeError::Unknown(_))));
 
     host.fault.clear();
     let replica = host.start_alone(&dir);
@@ -219,9 +219,9 @@ fn corruption_and_failed_sync_stop_the_replica() {
         let dir = TempDir::new().unwrap();
         let replica = host.start_alone(&dir);
         host.fault.set(operation, kind);
-        assert!(outcome(replica.propose("write".into())).is_err());
+        assert!(wait(replica.propose("write".into())).is_err());
         until_some("the replica to stop", || replica.status().stopped);
-        let reason = outcome(replica.stop());
+        let reason = wait(replica.stop());
         match kind {
             ErrorKind::InvalidData => assert!(matches!(reason, Err(StopReason::CorruptState(_)))),
             _ => assert!(matches!(reason, Err(StopReason::Machine(_))), "{reason:?}"),
@@ -238,12 +238,12 @@ fn paused_leader_transfers_leadership() {
     let old = leader.0 as usize - 1;
     let other = &replicas[(old + 1) % 3];
     hosts[old].fault.set(Operation::Apply, ErrorKind::Other);
-    assert_eq!(outcome(other.propose("write".into())), Ok(1));
-    paused(&replicas[old]);
+    assert_eq!(wait(other.propose("write".into())), Ok(1));
+    await_pause(&replicas[old]);
     until_some("a new leader", || {
         other.status().leader.filter(|id| *id != leader)
     });
-    assert_eq!(outcome(other.propose("write".into())), Ok(2));
+    assert_eq!(wait(other.propose("write".into())), Ok(2));
 
     hosts[old].fault.clear();
     assert_eq!(count(&replicas[old]), 2);
@@ -262,7 +262,7 @@ fn snapshot_is_restored_once_there_is_space() {
         let commands: Vec<_> = (0..1_000).map(|_| first.propose("write".into())).collect();
         let total = commands
             .into_iter()
-            .map(|pending| outcome(pending).unwrap())
+            .map(|pending| wait(pending).unwrap())
             .max();
         total.filter(|_| is_compacted(&first, 1) && is_compacted(&second, 1))
     });
@@ -270,7 +270,7 @@ fn snapshot_is_restored_once_there_is_space() {
         .fault
         .set(Operation::Restore, ErrorKind::StorageFull);
     let third = start(3);
-    paused(&third);
+    await_pause(&third);
     hosts[2].fault.clear();
     assert_eq!(count(&third), total);
     stop([first, second, third]);

@@ -9,7 +9,7 @@ use littleraft::{Builder, Replica};
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_status, await_voters, commands, with_token,
 };
-use crate::common::{Journal, outcome, stop};
+use crate::common::{Journal, stop, wait};
 
 /// Returns the reason for which the leader permanently rejects a replica.
 #[track_caller]
@@ -23,17 +23,17 @@ fn rejection(hosts: &Hosts, joiner: Builder<Journal>) -> JoinRejection {
 /// Returns the new version of the membership.
 fn add_learner(hosts: &Hosts, through: &Replica<Journal>, id: u64) -> u64 {
     let change = MemberChange::new().add_learner(id, hosts.address(id));
-    outcome(through.change_members(change)).unwrap().version
+    wait(through.change_members(change)).unwrap().version
 }
 
 #[test]
 fn replica_joins_through_any_member() {
     Hosts::on_each_transport(|hosts| {
-        let [first, _second, _third] = hosts.three();
+        let [first, _second, _third] = hosts.start_three();
         let leader = await_status(&first, |status| status.leader.is_some()).leader;
         let follower = if leader == Some(1.into()) { 2 } else { 1 };
         let joiner = hosts.start(hosts.joining(4, follower));
-        assert_eq!(outcome(joiner.propose("next".into())), Ok(2));
+        assert_eq!(wait(joiner.propose("next".into())), Ok(2));
         await_voters(&joiner);
 
         // Later starts send no join request.
@@ -63,7 +63,7 @@ fn previously_added_member_can_join() {
 fn replica_joins_through_a_witness() {
     let hosts = Hosts::new();
     let first = hosts.start(hosts.initial(1, 1));
-    assert_eq!(outcome(first.propose(FIRST.into())), Ok(1));
+    assert_eq!(wait(first.propose(FIRST.into())), Ok(1));
     await_voters(&hosts.start_witness(hosts.joining(2, 1)));
     let third = hosts.start(hosts.joining(3, 2));
     await_healthy(&third);
@@ -76,15 +76,15 @@ fn replica_joins_through_a_witness() {
 fn join_skips_a_dead_address_and_waits_for_a_late_one() {
     let hosts = Hosts::new();
     let addresses = [1, 5].map(|host| hosts.address(host).to_owned());
-    let second = hosts.start(hosts.on(2, 2).join(&addresses));
+    let second = hosts.start(hosts.builder(2).join(&addresses));
     let started = second.started();
     let proposed = second.propose(FIRST.into());
     await_joining(&second, &JoinError::NoReply(addresses.into()));
     assert!(!started.is_ready());
 
     let _first = hosts.start(hosts.initial(1, 1));
-    outcome(started).unwrap();
-    assert_eq!(outcome(proposed), Ok(1));
+    wait(started).unwrap();
+    assert_eq!(wait(proposed), Ok(1));
     await_healthy(&second);
 }
 
@@ -93,12 +93,12 @@ fn joiner_learns_the_id_that_is_listed_at_its_address() {
     let hosts = Hosts::new();
     let first = hosts.start(hosts.initial(1, 1));
     let change = MemberChange::new().add(7, hosts.address(2));
-    outcome(first.change_members(change.no_wait_for_promotion())).unwrap();
+    wait(first.change_members(change.no_wait_for_promotion())).unwrap();
     let reason = rejection(&hosts, hosts.joining(2, 1));
     assert_eq!(reason, JoinRejection::AddressOf(7.into()));
 
     // The data directory has no cluster yet, so it may change its replica id.
-    let start = || hosts.start(hosts.on(2, 7).join([hosts.address(1)]));
+    let start = || hosts.start(hosts.builder_on(2, 7).join([hosts.address(1)]));
     let joiner = start();
     await_voters(&joiner);
     stop([joiner]);
@@ -107,7 +107,7 @@ fn joiner_learns_the_id_that_is_listed_at_its_address() {
         matches!(&error, StartError::Config(text) if text.contains("belongs to replica")),
         "{error}"
     );
-    assert_eq!(outcome(start().propose("a".into())), Ok(1));
+    assert_eq!(wait(start().propose("a".into())), Ok(1));
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn join_requires_the_token_unless_it_is_omitted_or_the_member_was_added() {
     let staging = |builder| with_token(builder, "staging");
     hosts.try_start(hosts.joining(2, 1)).unwrap();
     add_learner(&hosts, &first, 3);
-    let elsewhere = hosts.on(5, 3).join([hosts.address(1)]);
+    let elsewhere = hosts.builder_on(5, 3).join([hosts.address(1)]);
     assert_eq!(rejection(&hosts, staging(elsewhere)), JoinRejection::Token);
     hosts.try_start(staging(hosts.joining(3, 1))).unwrap();
 
@@ -138,10 +138,10 @@ fn stop_interrupts_a_join_and_rejects_queued_requests() {
     let second = hosts.start(hosts.joining(2, 1));
     let proposed = second.propose("a".into());
     let read = second.read(|_| ());
-    assert_eq!(outcome(second.stop()), Ok(()));
-    assert_eq!(outcome(proposed), Err(Unavailable::Stopped.into()));
-    assert_eq!(outcome(read), Err(Unavailable::Stopped.into()));
-    let started = outcome(second.started());
+    assert_eq!(wait(second.stop()), Ok(()));
+    assert_eq!(wait(proposed), Err(Unavailable::Stopped.into()));
+    assert_eq!(wait(read), Err(Unavailable::Stopped.into()));
+    let started = wait(second.started());
     assert!(
         matches!(started, Err(StartError::Stopped(_))),
         "{started:?}"

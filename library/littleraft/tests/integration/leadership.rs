@@ -6,7 +6,7 @@ use littleraft::error::{JoinError, ProposeError, StopReason};
 use littleraft::status::State;
 
 use crate::common::hosts::{Hosts, await_joining};
-use crate::common::{Journal, Journals, outcome, until};
+use crate::common::{Journal, Journals, until, wait};
 
 #[test]
 fn leadership_waits_until_earlier_terms_are_applied() {
@@ -14,14 +14,14 @@ fn leadership_waits_until_earlier_terms_are_applied() {
     let old = cluster.leader();
     let new = cluster.follower();
     let slow = Journal::default();
-    let stuck = slow.stuck.clone();
-    let is_stuck = slow.is_stuck.clone();
-    stuck.store(true, Ordering::SeqCst);
+    let should_block = slow.should_block.clone();
+    let is_blocked = slow.is_blocked.clone();
+    should_block.store(true, Ordering::SeqCst);
     cluster.kill(new);
     cluster.start_with(new, slow, |builder| builder);
-    outcome(cluster.at(old).propose("stuck".into())).expect("proposal should succeed");
+    wait(cluster.at(old).propose("stuck".into())).expect("proposal should succeed");
     until("the state machine is blocked", || {
-        is_stuck.load(Ordering::SeqCst)
+        is_blocked.load(Ordering::SeqCst)
     });
 
     let leadership = cluster.at(new).leadership();
@@ -29,7 +29,7 @@ fn leadership_waits_until_earlier_terms_are_applied() {
         .at(new)
         .status_when(|status| status.state == State::Leader);
     let elect = || {
-        _ = outcome(
+        _ = wait(
             cluster
                 .at(cluster.leader())
                 .transfer_leadership(Some(new.into())),
@@ -41,12 +41,12 @@ fn leadership_waits_until_earlier_terms_are_applied() {
     });
     assert!(!leadership.is_ready());
 
-    stuck.store(false, Ordering::SeqCst);
+    should_block.store(false, Ordering::SeqCst);
     until("the leadership is ready", || {
         elect();
         leadership.is_ready()
     });
-    let length = outcome(cluster.at(new).read_stale(|journal| journal.commands.len()));
+    let length = wait(cluster.at(new).read_stale(|journal| journal.commands.len()));
     assert_eq!(length.expect("read should succeed").value, 1);
 }
 
@@ -54,11 +54,11 @@ fn leadership_waits_until_earlier_terms_are_applied() {
 fn deposed_leader_is_notified_and_fenced() {
     let cluster = Journals::new(3);
     let old = cluster.leader();
-    let leadership = outcome(cluster.at(old).leadership()).unwrap();
-    outcome(leadership.propose("in time".into())).unwrap();
+    let leadership = wait(cluster.at(old).leadership()).unwrap();
+    wait(leadership.propose("in time".into())).unwrap();
     let lost = leadership.lost();
     cluster.hub.isolate(old);
-    assert_eq!(outcome(lost), Ok(()));
+    assert_eq!(wait(lost), Ok(()));
     until("a later term", || {
         let is_later = |id| id != old && cluster.at(id).status().term > leadership.term();
         (1..=3).any(is_later)
@@ -70,9 +70,9 @@ fn deposed_leader_is_notified_and_fenced() {
             .at(old)
             .status_when(move |status| status.term > term && status.leader.is_some())
     };
-    outcome(knows_successor).expect("replica should be running");
+    wait(knows_successor).expect("replica should be running");
 
-    let late = outcome(leadership.propose("late".into()));
+    let late = wait(leadership.propose("late".into()));
     assert!(
         matches!(late, Err(ProposeError::TermMismatch { .. })),
         "{late:?}"
@@ -82,12 +82,12 @@ fn deposed_leader_is_notified_and_fenced() {
 #[test]
 fn stop_ends_leadership_with_its_reason() {
     let cluster = Journals::new(1);
-    let leadership = outcome(cluster.at(1).leadership()).expect("replica should be elected");
+    let leadership = wait(cluster.at(1).leadership()).expect("replica should be elected");
     let lost = leadership.lost();
     assert!(!lost.is_ready());
-    outcome(cluster.at(1).stop()).expect("replica should stop cleanly");
-    assert_eq!(outcome(lost), Err(StopReason::Requested));
-    let after_stop = outcome(cluster.at(1).leadership());
+    wait(cluster.at(1).stop()).expect("replica should stop cleanly");
+    assert_eq!(wait(lost), Err(StopReason::Requested));
+    let after_stop = wait(cluster.at(1).leadership());
     assert_eq!(after_stop.err(), Some(StopReason::Requested));
 }
 

@@ -21,8 +21,8 @@ use parking_lot::Mutex;
 
 use crate::common::hosts::{FIRST, Hosts, SHORT_TIMEOUT, await_status, await_voters, make_leader};
 use crate::common::{
-    VirtualTime, await_entry, await_start, members, outcome, stop, test_builder, test_config,
-    until_some,
+    VirtualTime, await_joined, await_start, members, stop, test_builder, test_config, until_some,
+    wait,
 };
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -171,14 +171,14 @@ fn short_log(change: fn(&mut Config)) -> Config {
 type Adjust = Box<dyn Fn(u64, Builder<Tally>) -> Builder<Tally>>;
 
 /// A cluster of three replicas. The tests use `probe` to inject faults into the third replica.
-struct Three {
+struct TallyCluster {
     replicas: Vec<Replica<Tally>>,
     probe: Arc<Probe>,
     adjust: Adjust,
     hosts: Hosts,
 }
 
-impl Three {
+impl TallyCluster {
     fn new() -> Self {
         Self::with(|_, builder| builder)
     }
@@ -193,17 +193,17 @@ impl Three {
     }
 
     fn create(adjust: Adjust, hosts: Hosts) -> Self {
-        let mut three = Self {
+        let mut cluster = Self {
             replicas: Vec::new(),
             probe: Arc::default(),
             adjust,
             hosts,
         };
-        three.replicas = Vec::from([1, 2, 3].map(|id| three.start(id).expect("starts")));
-        three.replicas.iter().for_each(await_entry);
-        three.propose(FIRST);
-        three.await_intact();
-        three
+        cluster.replicas = Vec::from([1, 2, 3].map(|id| cluster.start(id).expect("starts")));
+        cluster.replicas.iter().for_each(await_joined);
+        cluster.propose(FIRST);
+        cluster.await_intact();
+        cluster
     }
 
     fn start(&self, id: u64) -> Result<Replica<Tally>, StartError> {
@@ -222,7 +222,7 @@ impl Three {
 
     fn propose(&self, command: &'static str) {
         until_some("a commit", || {
-            outcome(self.replicas[0].propose(command.into())).ok()
+            wait(self.replicas[0].propose(command.into())).ok()
         });
     }
 
@@ -233,7 +233,7 @@ impl Three {
 
     /// Waits until the third replica is a voter, and has the same state as the first replica.
     fn await_intact(&self) {
-        let count = |replica: &Replica<Tally>| outcome(replica.read(|tally| tally.count)).ok();
+        let count = |replica: &Replica<Tally>| wait(replica.read(|tally| tally.count)).ok();
         await_voters(self.third());
         until_some("an intact replica", || {
             (count(self.third())? == count(&self.replicas[0])?).then_some(())
@@ -248,7 +248,7 @@ impl Three {
                 .as_ref()
                 .is_some_and(|repair| repair.finished_at.is_some())
         });
-        let repair = outcome(ended).expect("replica should not stop").repair;
+        let repair = wait(ended).expect("replica should not stop").repair;
         self.await_intact();
         repair.expect("status should show the repair").cause
     }
@@ -258,8 +258,8 @@ impl Three {
         until_some("the log is compacted", || {
             Vec::from_iter((0..500).map(|_| self.third().propose("x".into())))
                 .into_iter()
-                .for_each(|pending| drop(outcome(pending)));
-            outcome(self.third().export_entries(1, 1))
+                .for_each(|pending| drop(wait(pending)));
+            wait(self.third().export_entries(1, 1))
                 .err()
                 .filter(|error| matches!(error, ReadError::Compacted { .. }))
         });
@@ -271,7 +271,7 @@ impl Three {
         stop(self.replicas[..2].to_vec());
         self.third()
             .report_corruption(|_| Err(io::Error::new(ErrorKind::InvalidData, "bad page")));
-        outcome(self.third().status_when(|status| status.repair.is_some()))
+        wait(self.third().status_when(|status| status.repair.is_some()))
             .expect("replica should not stop");
     }
 
@@ -293,7 +293,7 @@ impl Three {
     }
 }
 
-impl Drop for Three {
+impl Drop for TallyCluster {
     fn drop(&mut self) {
         stop(self.replicas.drain(..));
     }
@@ -302,29 +302,29 @@ impl Drop for Three {
 #[test]
 fn corrupt_state_is_repaired_behind_the_same_handle() {
     for fault in [Fault::CorruptApply, Fault::CorruptCommit] {
-        let three = Three::on_threads();
-        let stale_file = three.hosts.state(3).join("stale");
+        let cluster = TallyCluster::on_threads();
+        let stale_file = cluster.hosts.state(3).join("stale");
         fs::write(&stale_file, "").expect("writes");
-        three.inject(fault);
-        assert_eq!(three.await_repair(), "bad checksum; page 7");
-        assert_eq!(three.probe.opened.load(Ordering::SeqCst), 2);
+        cluster.inject(fault);
+        assert_eq!(cluster.await_repair(), "bad checksum; page 7");
+        assert_eq!(cluster.probe.opened.load(Ordering::SeqCst), 2);
         assert!(
             !stale_file.exists(),
             "the whole directory should be moved aside"
         );
         until_some("a commit", || {
-            outcome(three.third().propose("more".into())).ok()
+            wait(cluster.third().propose("more".into())).ok()
         });
     }
 }
 
 #[test]
 fn corrupt_log_is_repaired_behind_the_same_handle() {
-    let three = Three::new();
-    let stale_file = three.hosts.state(3).join("stale");
+    let cluster = TallyCluster::new();
+    let stale_file = cluster.hosts.state(3).join("stale");
     fs::write(&stale_file, "").expect("writes");
-    three.corrupt_log();
-    let cause = three.await_repair();
+    cluster.corrupt_log();
+    let cause = cluster.await_repair();
     assert!(!stale_file.exists(), "the state should be moved aside too");
     assert!(
         cause.contains("is corrupt at byte") && !cause.contains("backup"),
@@ -364,52 +364,52 @@ fn repair_reuses_custom_transport() {
     let hub = MemoryCluster::new();
     let transports = Arc::<Probe>::default();
     let probe = transports.clone();
-    let three = Three::with(move |id, builder| {
+    let cluster = TallyCluster::with(move |id, builder| {
         let cluster = hub.link(id);
         let probe = probe.clone();
         builder.cluster(Counted { cluster, probe })
     });
-    three.corrupt_log();
-    assert!(three.await_repair().contains("is corrupt at byte"));
+    cluster.corrupt_log();
+    assert!(cluster.await_repair().contains("is corrupt at byte"));
     let counts =
         || [&transports.opened, &transports.dropped].map(|counter| counter.load(Ordering::SeqCst));
     assert_eq!(counts(), [3, 0]);
 
     // The repaired replica's vote counts again.
-    stop([three.replicas[0].clone()]);
+    stop([cluster.replicas[0].clone()]);
     until_some("a commit", || {
-        outcome(three.third().propose("more".into())).ok()
+        wait(cluster.third().propose("more".into())).ok()
     });
-    assert_eq!(outcome(three.third().stop()), Ok(()));
+    assert_eq!(wait(cluster.third().stop()), Ok(()));
     assert_eq!(counts(), [3, 2]);
 }
 
 #[test]
 fn status_waiter_survives_a_repair_and_sees_rising_revisions() {
-    let three = Three::new();
+    let cluster = TallyCluster::new();
     let seen = Arc::new(Mutex::new(Vec::new()));
     let record = seen.clone();
-    let stopped = three.third().status_when(move |status| {
+    let stopped = cluster.third().status_when(move |status| {
         record.lock().push(status.revision);
         status.stopped.is_some()
     });
-    three.inject(Fault::CorruptApply);
-    three.await_repair();
+    cluster.inject(Fault::CorruptApply);
+    cluster.await_repair();
     assert!(!stopped.is_ready());
-    assert_eq!(outcome(three.third().stop()), Ok(()));
-    let last = outcome(stopped).expect("condition should hold");
+    assert_eq!(wait(cluster.third().stop()), Ok(()));
+    let last = wait(stopped).expect("condition should hold");
     assert_eq!(last.stopped, Some(StopReason::Requested));
     assert!(seen.lock().is_sorted());
 }
 
 #[test]
 fn requests_time_out_during_a_blocked_repair() {
-    let three = Three::with(|id, builder| match id {
+    let cluster = TallyCluster::with(|id, builder| match id {
         3 => builder.config(short_log(|config| config.timeout = SHORT_TIMEOUT)),
         _ => builder,
     });
-    three.begin_blocked_repair();
-    let replica = three.third();
+    cluster.begin_blocked_repair();
+    let replica = cluster.third();
     let status = replica.status();
     assert_eq!(
         (status.stopped, status.leader, status.state),
@@ -422,124 +422,127 @@ fn requests_time_out_during_a_blocked_repair() {
         Some(("bad page".into(), None))
     );
     assert_eq!(
-        outcome(replica.propose("x".into())),
+        wait(replica.propose("x".into())),
         Err(Unavailable::Repairing.into())
     );
     assert_eq!(
-        outcome(replica.read(|_| ())),
+        wait(replica.read(|_| ())),
         Err(Unavailable::Repairing.into())
     );
     assert_eq!(
-        outcome(replica.read_stale(|_| ())).err(),
+        wait(replica.read_stale(|_| ())).err(),
         Some(Unavailable::Repairing.into())
     );
     assert_eq!(
-        outcome(replica.export_entries(1, 1)),
+        wait(replica.export_entries(1, 1)),
         Err(Unavailable::Repairing.into())
     );
     let change = replica.change_members(MemberChange::new().remove(1).timeout(SHORT_TIMEOUT));
-    assert_eq!(outcome(change), Err(Unavailable::Repairing.into()));
+    assert_eq!(wait(change), Err(Unavailable::Repairing.into()));
 }
 
 #[test]
 fn requests_wait_for_the_end_of_a_repair() {
-    let mut three = Three::new();
-    let count = outcome(three.third().read(|tally| tally.count)).unwrap();
-    three.begin_blocked_repair();
-    await_status(three.third(), |status| status.joining.is_some());
-    let proposed = three.third().propose("x".into());
+    let mut cluster = TallyCluster::new();
+    let count = wait(cluster.third().read(|tally| tally.count)).unwrap();
+    cluster.begin_blocked_repair();
+    await_status(cluster.third(), |status| status.joining.is_some());
+    let proposed = cluster.third().propose("x".into());
     for id in [1, 2] {
-        three.replicas[id as usize - 1] = three.start(id).expect("replica should restart");
+        cluster.replicas[id as usize - 1] = cluster.start(id).expect("replica should restart");
     }
-    assert_eq!(outcome(proposed), Ok(count + 1));
-    assert_eq!(three.await_repair(), "bad page");
+    assert_eq!(wait(proposed), Ok(count + 1));
+    assert_eq!(cluster.await_repair(), "bad page");
 }
 
 #[test]
 fn stop_interrupts_a_repair_and_releases_the_directory() {
-    let three = Three::on_threads();
-    three.begin_blocked_repair();
+    let cluster = TallyCluster::on_threads();
+    cluster.begin_blocked_repair();
     let reason = StopReason::CorruptState("bad page".into());
-    assert_eq!(outcome(three.third().stop()), Err(reason.clone()));
-    assert_eq!(three.third().status().stopped, Some(reason));
+    assert_eq!(wait(cluster.third().stop()), Err(reason.clone()));
+    assert_eq!(cluster.third().status().stopped, Some(reason));
     assert_eq!(
-        outcome(three.third().propose("x".into())),
+        wait(cluster.third().propose("x".into())),
         Err(Unavailable::Stopped.into())
     );
-    assert!(three.hosts.state(3).join("tally").exists());
-    stop([three.start(3).expect("replica should restart")]);
+    assert!(cluster.hosts.state(3).join("tally").exists());
+    stop([cluster.start(3).expect("replica should restart")]);
 }
 
 #[test]
 fn dropping_the_last_handle_interrupts_a_repair() {
-    let mut three = Three::new();
-    three.begin_blocked_repair();
-    let stopped = three.third().status_when(|status| status.stopped.is_some());
-    three.replicas.pop();
-    assert!(outcome(stopped).is_ok());
+    let mut cluster = TallyCluster::new();
+    cluster.begin_blocked_repair();
+    let stopped = cluster
+        .third()
+        .status_when(|status| status.stopped.is_some());
+    cluster.replicas.pop();
+    assert!(wait(stopped).is_ok());
 }
 
 #[test]
 fn state_that_fails_to_open_is_repaired_only_if_it_is_corrupt() {
-    let mut three = Three::new();
-    stop(three.replicas.pop());
-    let fail_open = |error| *three.probe.open_error.lock() = Some(error);
+    let mut cluster = TallyCluster::new();
+    stop(cluster.replicas.pop());
+    let fail_open = |error| *cluster.probe.open_error.lock() = Some(error);
     fail_open(io::Error::other("permission denied"));
-    let started = three.start(3).map(drop);
+    let started = cluster.start(3).map(drop);
     assert!(matches!(
         started,
         Err(StartError::Storage(StorageError::Fatal(_)))
     ));
-    assert!(three.hosts.state(3).join("tally").exists());
+    assert!(cluster.hosts.state(3).join("tally").exists());
 
     fail_open(io::Error::new(ErrorKind::InvalidData, "bad header"));
-    three
+    cluster
         .replicas
-        .push(three.start(3).expect("repair should succeed"));
-    assert_eq!(three.await_repair(), "bad header");
+        .push(cluster.start(3).expect("repair should succeed"));
+    assert_eq!(cluster.await_repair(), "bad header");
 }
 
 #[test]
 fn failed_restart_stops_the_replica() {
-    let three = Three::new();
-    *three.probe.open_error.lock() = Some(io::Error::other("no disk"));
-    three.inject(Fault::CorruptApply);
-    let reason = until_some("the stop", || three.third().status().stopped);
+    let cluster = TallyCluster::new();
+    *cluster.probe.open_error.lock() = Some(io::Error::other("no disk"));
+    cluster.inject(Fault::CorruptApply);
+    let reason = until_some("the stop", || cluster.third().status().stopped);
     let expected = StopReason::StartFailed {
         error: "no disk".into(),
         is_corrupt: false,
     };
     assert_eq!(reason, expected);
-    assert_eq!(outcome(three.third().stop()), Err(expected));
+    assert_eq!(wait(cluster.third().stop()), Err(expected));
 }
 
 #[test]
 fn panic_is_not_repaired() {
-    let three = Three::new();
-    three.inject(Fault::Panic);
-    let reason = until_some("the stop", || three.third().status().stopped);
+    let cluster = TallyCluster::new();
+    cluster.inject(Fault::Panic);
+    let reason = until_some("the stop", || cluster.third().status().stopped);
     assert!(matches!(reason, StopReason::Command { .. }), "{reason}");
-    assert_eq!(three.third().status().repair, None);
+    assert_eq!(cluster.third().status().repair, None);
 }
 
 #[test]
 fn corruption_stops_replica_if_repair_is_not_allowed() {
-    let mut three =
-        Three::with(|_, builder| builder.config(short_log(|config| config.repairs_per_day = 0)));
-    let assert_stops = |three: &Three| {
-        three
+    let mut cluster = TallyCluster::with(|_, builder| {
+        builder.config(short_log(|config| config.repairs_per_day = 0))
+    });
+    let assert_stops = |cluster: &TallyCluster| {
+        cluster
             .third()
             .report_corruption(|_| Err(io::Error::new(ErrorKind::InvalidData, "bad page")));
-        let reason = until_some("the stop", || three.third().status().stopped);
+        let reason = until_some("the stop", || cluster.third().status().stopped);
         assert_eq!(reason, StopReason::CorruptState("bad page".into()));
-        assert!(three.hosts.state(3).join("tally").exists());
+        assert!(cluster.hosts.state(3).join("tally").exists());
     };
-    assert_stops(&three);
-    stop(three.replicas.pop());
-    three.adjust =
+    assert_stops(&cluster);
+    stop(cluster.replicas.pop());
+    cluster.adjust =
         Box::new(|_, builder| builder.config(short_log(|config| config.self_healing = false)));
-    three.replicas.push(three.start(3).expect("starts"));
-    assert_stops(&three);
+    cluster.replicas.push(cluster.start(3).expect("starts"));
+    assert_stops(&cluster);
 }
 
 #[test]
@@ -559,14 +562,14 @@ fn durable_state_machine_with_a_custom_disk_needs_a_data_directory() {
 
 #[test]
 fn diverged_replica_stops_until_it_is_wiped() {
-    let mut three = Three::with(|_, builder| {
+    let mut cluster = TallyCluster::with(|_, builder| {
         builder.config(short_log(|config| {
             config.digest_interval = Duration::from_millis(20);
             config.stop_on_divergence = true;
         }))
     });
-    three.inject(Fault::Diverge);
-    let reason = until_some("the stop", || three.third().status().stopped);
+    cluster.inject(Fault::Diverge);
+    let reason = until_some("the stop", || cluster.third().status().stopped);
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
     assert!(
         reason
@@ -574,13 +577,13 @@ fn diverged_replica_stops_until_it_is_wiped() {
             .contains("only if the other members form a majority"),
         "{reason}"
     );
-    assert_eq!(three.third().status().repair, None);
-    stop(three.replicas.pop());
-    assert!(three.hosts.state(3).join("tally").exists());
+    assert_eq!(cluster.third().status().repair, None);
+    stop(cluster.replicas.pop());
+    assert!(cluster.hosts.state(3).join("tally").exists());
 
     // The replica must not detect the divergence again by replaying its log.
-    three.probe.has_no_digest.store(true, Ordering::SeqCst);
-    let started = three.start(3);
+    cluster.probe.has_no_digest.store(true, Ordering::SeqCst);
+    let started = cluster.start(3);
     assert!(
         matches!(
             started,
@@ -592,17 +595,17 @@ fn diverged_replica_stops_until_it_is_wiped() {
         "{started:?}"
     );
 
-    three.hosts.delete_data(3);
-    three.replicas.push(three.start(3).expect("starts"));
-    three.await_repair();
+    cluster.hosts.delete_data(3);
+    cluster.replicas.push(cluster.start(3).expect("starts"));
+    cluster.await_repair();
 }
 
 #[test]
 fn state_that_is_lost_after_its_log_is_repaired() {
-    let mut three = Three::new();
+    let mut cluster = TallyCluster::new();
     // After a clean stop, the state is durable.
-    stop(three.replicas.drain(..));
-    let dir = three.hosts.data(3);
+    stop(cluster.replicas.drain(..));
+    let dir = cluster.hosts.data(3);
     for entry in fs::read_dir(&dir)
         .expect("lists")
         .map(|entry| entry.expect("lists").path())
@@ -612,26 +615,26 @@ fn state_that_is_lost_after_its_log_is_repaired() {
         }
     }
     // This start creates an empty log, but no cluster admits it.
-    stop([three.start(3).expect("starts")]);
+    stop([cluster.start(3).expect("starts")]);
     fs::remove_file(dir.join("state/tally")).expect("deletes");
-    three.replicas = Vec::from([1, 2, 3].map(|id| three.start(id).expect("starts")));
-    three.await_intact();
+    cluster.replicas = Vec::from([1, 2, 3].map(|id| cluster.start(id).expect("starts")));
+    cluster.await_intact();
 }
 
 #[test]
 fn corrupt_applied_entry_is_dropped_at_startup_without_peers() {
-    let mut three = Three::new();
-    three.propose("the last command");
-    three.await_intact();
-    let count = outcome(three.third().read(|tally| tally.count)).unwrap();
-    stop(three.replicas.clone());
-    let (file, offset) = three.first_command();
+    let mut cluster = TallyCluster::new();
+    cluster.propose("the last command");
+    cluster.await_intact();
+    let count = wait(cluster.third().read(|tally| tally.count)).unwrap();
+    stop(cluster.replicas.clone());
+    let (file, offset) = cluster.first_command();
     crate::common::overwrite(&file, offset, b"?");
     // A member that had lost its vote could not form a quorum with only one other member.
-    three.replicas = vec![three.start(3).unwrap(), three.start(1).unwrap()];
+    cluster.replicas = vec![cluster.start(3).unwrap(), cluster.start(1).unwrap()];
     assert_eq!(
-        until_some("a read", || outcome(
-            three.replicas[0].read(|tally| tally.count)
+        until_some("a read", || wait(
+            cluster.replicas[0].read(|tally| tally.count)
         )
         .ok()),
         count
@@ -640,14 +643,14 @@ fn corrupt_applied_entry_is_dropped_at_startup_without_peers() {
 
 #[test]
 fn leader_with_an_unreadable_state_transfers_leadership_and_is_repaired() {
-    let mut three = Three::new();
-    three.compact();
-    three.probe.fails_snapshots.store(true, Ordering::SeqCst);
-    make_leader(three.third());
-    stop([three.replicas[0].clone()]);
-    three.hosts.delete_data(1);
-    three.replicas[0] = three.start(1).unwrap();
+    let mut cluster = TallyCluster::new();
+    cluster.compact();
+    cluster.probe.fails_snapshots.store(true, Ordering::SeqCst);
+    make_leader(cluster.third());
+    stop([cluster.replicas[0].clone()]);
+    cluster.hosts.delete_data(1);
+    cluster.replicas[0] = cluster.start(1).unwrap();
     // A repair before the wiped member has caught up could never complete.
-    assert_eq!(three.await_repair(), "bad checksum; page 7");
-    assert_eq!(three.probe.opened.load(Ordering::SeqCst), 2);
+    assert_eq!(cluster.await_repair(), "bad checksum; page 7");
+    assert_eq!(cluster.probe.opened.load(Ordering::SeqCst), 2);
 }

@@ -8,7 +8,7 @@ use littleraft::membership::{MemberChange, Membership};
 use crate::common::hosts::{Hosts, await_healthy, await_status};
 use crate::common::log::stored_entry;
 use crate::common::{
-    Journal, Journals, outcome, reduce_voters, stop, test_builder, timing, until, until_some,
+    Journal, Journals, reduce_voters, stop, test_builder, timing, until, until_some, wait,
 };
 
 fn voters(membership: &Membership) -> Vec<u64> {
@@ -39,7 +39,7 @@ fn replacement_swaps_voters_in_one_step() {
     let new = joining(4);
     let change = MemberChange::new().replace(old, 4, "4");
     let members =
-        outcome(cluster.at(leader).change_members(change)).expect("replacement should succeed");
+        wait(cluster.at(leader).change_members(change)).expect("replacement should succeed");
     let expected = (1..=4).filter(|id| *id != old).collect::<Vec<u64>>();
     assert_eq!(voters(&members), expected);
     let reason = until_some("the replaced replica stops", || {
@@ -48,7 +48,7 @@ fn replacement_swaps_voters_in_one_step() {
     assert_eq!(reason, StopReason::Removed);
     let membership = cluster.at(old).status().membership();
     assert_eq!(membership.member(old.into()), None);
-    outcome(new.propose("on".into())).expect("proposal should succeed");
+    wait(new.propose("on".into())).expect("proposal should succeed");
     for members in history(cluster.at(leader)) {
         let count = voters(&members).len();
         assert!(
@@ -68,11 +68,11 @@ fn replacement_keeps_the_address() {
     for change in changes {
         let hosts = Hosts::new();
         let old = 3;
-        let [first, _second, third] = hosts.three();
+        let [first, _second, third] = hosts.start_three();
         stop([third]);
         hosts.wipe(old);
-        let fourth = hosts.start(hosts.on(old, 4).idle(hosts.address(old)));
-        let members = outcome(first.change_members(change(hosts.address(old)))).unwrap();
+        let fourth = hosts.start(hosts.builder_on(old, 4).idle(hosts.address(old)));
+        let members = wait(first.change_members(change(hosts.address(old)))).unwrap();
         assert_eq!(voters(&members), [1, 2, 4]);
         await_healthy(&fourth);
     }
@@ -84,20 +84,20 @@ fn promotion_waits_for_the_learner() {
     let first = hosts.start(hosts.initial(1, 1));
     for id in [2, 3] {
         let change = MemberChange::new().add_learner(id, hosts.address(id));
-        outcome(first.change_members(change)).unwrap();
+        wait(first.change_members(change)).unwrap();
     }
     let promote = |id: u64| MemberChange::new().promote(id);
-    outcome(first.change_members(promote(3).no_wait_for_promotion())).unwrap_err();
+    wait(first.change_members(promote(3).no_wait_for_promotion())).unwrap_err();
     let [second, third] = [2, 3].map(|id| first.change_members(promote(id)));
     let _learners = [2, 3].map(|id| hosts.start(hosts.joining(id, 1)));
-    assert!(outcome(second).unwrap().is_voter(2.into()));
-    assert!(outcome(third).unwrap().is_voter(3.into()));
+    assert!(wait(second).unwrap().is_voter(2.into()));
+    assert!(wait(third).unwrap().is_voter(3.into()));
 }
 
 #[test]
 fn status_reports_whether_the_others_form_a_majority() {
     let hosts = Hosts::new();
-    let [first, _second, third] = hosts.three();
+    let [first, _second, third] = hosts.start_three();
     await_status(&first, |status| status.others_form_majority);
     stop([third]);
     await_status(&first, |status| !status.others_form_majority);
@@ -128,7 +128,7 @@ fn empty_change_zero_id_and_bad_address_are_rejected() {
     let hosts = Hosts::tcp();
     let replica = hosts.try_start(hosts.initial(1, 1));
     let replica = replica.expect("replica should start");
-    outcome(replica.read(|_| ())).expect("read should succeed");
+    wait(replica.read(|_| ())).expect("read should succeed");
     let version = replica.status().members_version;
     let invalid = |text: &str| MembersError::Invalid(text.into());
     let empty = invalid("the membership change is empty; specify at least one change");
@@ -164,9 +164,9 @@ fn empty_change_zero_id_and_bad_address_are_rejected() {
         ),
     ];
     for (change, error) in rejected {
-        assert_eq!(outcome(replica.change_members(change)), Err(error));
+        assert_eq!(wait(replica.change_members(change)), Err(error));
     }
     assert_eq!(replica.status().members_version, version);
     let change = MemberChange::new().add_learner(2, "[::1]:7001");
-    outcome(replica.change_members(change)).expect("an IPv6 address should be valid");
+    wait(replica.change_members(change)).expect("an IPv6 address should be valid");
 }

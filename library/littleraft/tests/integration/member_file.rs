@@ -10,7 +10,7 @@ use crate::common::{stop, until};
 #[test]
 fn removed_member_deletes_its_member_file() {
     let hosts = Hosts::new();
-    let [first, _second, _third] = hosts.three();
+    let [first, _second, _third] = hosts.start_three();
     assert!(hosts.member_file(3).exists());
     remove(&first, 3);
     until("the member file is deleted", || {
@@ -33,7 +33,7 @@ fn unreadable_member_file_is_not_treated_as_missing() {
 #[test]
 fn failed_write_of_the_member_file_is_retried() {
     let hosts = Hosts::new();
-    let [_first, _second, third] = hosts.three();
+    let [_first, _second, third] = hosts.start_three();
     stop([third]);
     // A directory in its place makes the write fail.
     let file = hosts.member_file(3);

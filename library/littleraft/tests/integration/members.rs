@@ -12,8 +12,7 @@ use littleraft::status::State;
 
 use crate::common::hosts::Hosts;
 use crate::common::{
-    Journal, Journals, await_entry, outcome, read_commands, reduce_voters, until, until_some,
-    voters,
+    Journal, Journals, await_joined, read_commands, reduce_voters, until, until_some, voters, wait,
 };
 
 /// Five initial members are replaced by five new replicas, one at a time, under load. No initial
@@ -23,7 +22,7 @@ fn all_members_are_replaced_under_load() {
     const COUNT: u64 = 5;
     let hosts = Hosts::tcp();
     let mut cluster = Vec::from_iter((1..=COUNT).map(|id| hosts.start(hosts.initial(id, COUNT))));
-    cluster.iter().for_each(await_entry);
+    cluster.iter().for_each(await_joined);
 
     let newest = hosts.start(hosts.idle(COUNT + 1));
     cluster.push(newest.clone());
@@ -35,7 +34,7 @@ fn all_members_are_replaced_under_load() {
     for old in 1..=COUNT {
         let new = old + COUNT;
         let addition = MemberChange::new().add(new, hosts.address(new));
-        outcome(cluster[1].change_members(addition)).expect("replica should be added");
+        wait(cluster[1].change_members(addition)).expect("replica should be added");
         let removal = MemberChange::new().remove(old);
         let membership = reduce_voters(&cluster[COUNT as usize], removal);
         assert!(membership.member(ReplicaId(old)).is_none());
@@ -68,7 +67,7 @@ fn all_members_are_replaced_under_load() {
     crate::common::stop(cluster);
     let cluster: Vec<_> = ids.iter().map(|id| hosts.start(hosts.idle(*id))).collect();
     assert_eq!(voters(&cluster[0]), ids);
-    outcome(cluster[0].propose("on".into())).expect("cluster should accept writes");
+    wait(cluster[0].propose("on".into())).expect("cluster should accept writes");
 }
 
 /// Proposes commands until `stop` is set, and returns the commands that were acknowledged.
@@ -79,7 +78,7 @@ fn propose_until(stop: &AtomicBool, replica: &Replica<Journal>) -> Vec<String> {
             break;
         }
         let command = format!("command {number}");
-        match outcome(replica.propose(command.clone().into())) {
+        match wait(replica.propose(command.clone().into())) {
             Ok(_) => acknowledged.push(command),
             Err(ProposeError::Unknown(_) | ProposeError::Unavailable(Unavailable::NoLeader)) => {}
             Err(error) => panic!("{error}"),
@@ -101,7 +100,7 @@ fn leader_that_removes_itself_transfers_leadership_and_stops() {
     assert_eq!(reason, StopReason::Removed);
     assert!(!reason.is_failure());
     assert_eq!(
-        outcome(cluster.at(leader).propose("x".into())),
+        wait(cluster.at(leader).propose("x".into())),
         Err(Unavailable::Stopped.into())
     );
     let other = if leader == 1 { 2 } else { 1 };
@@ -110,7 +109,7 @@ fn leader_that_removes_itself_transfers_leadership_and_stops() {
         let followed = cluster.at(other).status().leader;
         followed.filter(|id| id.0 != leader)
     });
-    outcome(cluster.at(other).propose("on".into())).expect("cluster should accept writes");
+    wait(cluster.at(other).propose("on".into())).expect("cluster should accept writes");
 }
 
 #[test]
@@ -118,7 +117,7 @@ fn invalid_changes_are_rejected_with_reason() {
     let cluster = Journals::new(3);
     let leader = cluster.leader();
     let follower = cluster.follower();
-    outcome(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
+    wait(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
     let version = cluster.at(leader).status().members_version;
     let new_change = || MemberChange::new().timeout(Duration::from_secs(5));
     let invalid_timing = littleraft::config::Timing {
@@ -143,11 +142,11 @@ fn invalid_changes_are_rejected_with_reason() {
         (new_change().add(7, "1"), "is the address of replica 1"),
     ];
     let rejected =
-        outcome(cluster.at(1).set_timing(invalid_timing)).expect_err("timing should be rejected");
+        wait(cluster.at(1).set_timing(invalid_timing)).expect_err("timing should be rejected");
     assert!(rejected.to_string().contains("heartbeat 1s"), "{rejected}");
     for (change, text) in rejections {
         for id in [leader, follower] {
-            let error = outcome(cluster.at(id).change_members(change.clone()));
+            let error = wait(cluster.at(id).change_members(change.clone()));
             let error = error.expect_err("change should be rejected");
             assert!(error.to_string().contains(text), "{error}");
             assert!(error.to_string().contains("nothing was changed"), "{error}");
@@ -162,13 +161,13 @@ fn leadership_returns_to_preferred_member_and_timing_is_shared() {
     let leader = cluster.leader();
     let preferred = cluster.follower();
     let prefer = MemberChange::new().set_priority(preferred, 5);
-    outcome(cluster.at(leader).change_members(prefer)).expect("change should succeed");
+    wait(cluster.at(leader).change_members(prefer)).expect("change should succeed");
     until("the preferred member is the leader", || {
         cluster.leader() == preferred
     });
     cluster.kill(preferred);
     let other = cluster.leader();
-    outcome(cluster.at(other).propose("x".into())).expect("cluster should accept writes");
+    wait(cluster.at(other).propose("x".into())).expect("cluster should accept writes");
     cluster.start(preferred);
     until("the preferred member is the leader again", || {
         let status = cluster.at(preferred).status();
@@ -178,7 +177,7 @@ fn leadership_returns_to_preferred_member_and_timing_is_shared() {
         heartbeat: Duration::from_millis(70),
         election: Duration::from_millis(900),
     };
-    let changed = outcome(cluster.at(other).set_timing(slow)).expect("change should succeed");
+    let changed = wait(cluster.at(other).set_timing(slow)).expect("change should succeed");
     assert_eq!(changed.timing, Some(slow));
     for replica in cluster.running() {
         let has_timing = || (replica.status().timing == slow).then_some(());
@@ -194,7 +193,7 @@ fn stopping_leader_transfers_leadership() {
     cluster.kill(leader);
     let successor = cluster.leader();
     assert_ne!(successor, leader);
-    outcome(cluster.at(successor).propose("on".into())).expect("proposal should succeed");
+    wait(cluster.at(successor).propose("on".into())).expect("proposal should succeed");
 }
 
 /// If the caller starts a new member only after adding it, the member cannot be promoted during the
@@ -203,7 +202,7 @@ fn stopping_leader_transfers_leadership() {
 fn addition_can_complete_once_committed() {
     let cluster = Journals::new(3);
     let change = MemberChange::new().add(4, "nobody").no_wait_for_promotion();
-    let joined = outcome(cluster.at(cluster.follower()).change_members(change))
+    let joined = wait(cluster.at(cluster.follower()).change_members(change))
         .expect("replica should be added");
     let member = joined
         .member(ReplicaId(4))

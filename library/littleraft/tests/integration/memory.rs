@@ -8,18 +8,18 @@ use littleraft::membership::ReplicaId;
 use littleraft::request::ProposeOptions;
 
 use crate::common::log::is_compacted;
-use crate::common::{Journal, Journals, outcome, response, test_config, time, until, until_some};
+use crate::common::{Journal, Journals, response, test_config, time, until, until_some, wait};
 
 #[test]
 fn writes_on_any_replica_are_visible_on_all() {
     let cluster = Journals::new(3);
     for id in 1..=3 {
-        let length = outcome(cluster.at(id).propose(format!("from {id}").into()))
+        let length = wait(cluster.at(id).propose(format!("from {id}").into()))
             .expect("proposal should succeed");
         assert_eq!(length as u64, id);
     }
     for id in 1..=3 {
-        let commands = outcome(cluster.at(id).read(|journal| journal.commands.clone()));
+        let commands = wait(cluster.at(id).read(|journal| journal.commands.clone()));
         assert_eq!(
             commands.expect("read should succeed"),
             ["from 1", "from 2", "from 3"]
@@ -30,20 +30,20 @@ fn writes_on_any_replica_are_visible_on_all() {
 #[test]
 fn single_replica_is_a_majority() {
     let cluster = Journals::new(1);
-    assert_eq!(outcome(cluster.at(1).propose("a".into())), Ok(1));
-    assert_eq!(outcome(cluster.at(1).read(|_| ())), Ok(()));
+    assert_eq!(wait(cluster.at(1).propose("a".into())), Ok(1));
+    assert_eq!(wait(cluster.at(1).read(|_| ())), Ok(()));
 }
 
 #[test]
 fn cluster_survives_failover_and_old_leader_rejoins() {
     let mut cluster = Journals::new(3);
     let leader = cluster.leader();
-    assert_eq!(outcome(cluster.at(leader).propose("before".into())), Ok(1));
+    assert_eq!(wait(cluster.at(leader).propose("before".into())), Ok(1));
     cluster.kill(leader);
     let other = cluster.follower();
-    assert_eq!(outcome(cluster.at(other).propose("without".into())), Ok(2));
+    assert_eq!(wait(cluster.at(other).propose("without".into())), Ok(2));
     cluster.start(leader);
-    let commands = outcome(cluster.at(leader).read(|journal| journal.commands.clone()));
+    let commands = wait(cluster.at(leader).read(|journal| journal.commands.clone()));
     assert_eq!(
         commands.expect("read should succeed"),
         ["before", "without"]
@@ -56,7 +56,7 @@ fn leadership_transfer_is_visible_in_status() {
     let leader = cluster.leader();
     let mut seen = 0;
     let mut next = || {
-        let status = outcome(
+        let status = wait(
             cluster
                 .at(leader)
                 .status_when(move |status| status.revision > seen),
@@ -67,7 +67,7 @@ fn leadership_transfer_is_visible_in_status() {
     assert_eq!(first.id.0, leader);
     let to = cluster.follower();
     let result = cluster.at(leader).transfer_leadership(Some(to.into()));
-    assert_eq!(outcome(result), Ok(to.into()));
+    assert_eq!(wait(result), Ok(to.into()));
     let seen = loop {
         let status = next().expect("replica should be running");
         if status.leader == Some(to.into()) {
@@ -75,11 +75,8 @@ fn leadership_transfer_is_visible_in_status() {
         }
     };
     assert_eq!(seen.state, littleraft::status::State::Follower);
-    assert_eq!(
-        outcome(cluster.at(leader).propose("forwarded".into())),
-        Ok(1)
-    );
-    assert_eq!(outcome(cluster.at(leader).stop()), Ok(()));
+    assert_eq!(wait(cluster.at(leader).propose("forwarded".into())), Ok(1));
+    assert_eq!(wait(cluster.at(leader).stop()), Ok(()));
     let last = loop {
         let status = next().expect("final status should be delivered before the error");
         if status.stopped.is_some() {
@@ -95,8 +92,8 @@ fn transfer_without_target_picks_another_voter() {
     let cluster = Journals::new(3);
     let leader = cluster.leader();
     let to_itself = cluster.at(leader).transfer_leadership(Some(leader.into()));
-    assert_eq!(outcome(to_itself), Ok(ReplicaId(leader)));
-    let next = outcome(cluster.at(leader).transfer_leadership(None));
+    assert_eq!(wait(to_itself), Ok(ReplicaId(leader)));
+    let next = wait(cluster.at(leader).transfer_leadership(None));
     assert!(matches!(next, Ok(next) if next.0 != leader), "{next:?}");
 }
 
@@ -104,7 +101,7 @@ fn transfer_without_target_picks_another_voter() {
 fn transfer_without_other_voters_fails() {
     let cluster = Journals::new(1);
     cluster.leader();
-    let error = outcome(cluster.at(1).transfer_leadership(None));
+    let error = wait(cluster.at(1).transfer_leadership(None));
     assert!(
         matches!(&error, Err(TransferError::Invalid(text)) if text.contains("no other replica")),
         "{error:?}"
@@ -119,13 +116,13 @@ fn timing_can_change_at_run_time() {
         heartbeat: std::time::Duration::from_secs(1),
         election: std::time::Duration::from_secs(30),
     };
-    outcome(cluster.at(leader).set_timing(slow)).expect("timing should be valid");
+    wait(cluster.at(leader).set_timing(slow)).expect("timing should be valid");
     let invalid = littleraft::config::Timing {
         heartbeat: slow.election,
         election: slow.heartbeat,
     };
-    outcome(cluster.at(leader).set_timing(invalid)).expect_err("timing should be rejected");
-    assert_eq!(outcome(cluster.at(leader).propose("on".into())), Ok(1));
+    wait(cluster.at(leader).set_timing(invalid)).expect_err("timing should be rejected");
+    assert_eq!(wait(cluster.at(leader).propose("on".into())), Ok(1));
 }
 
 #[test]
@@ -146,13 +143,13 @@ fn snapshot_transfer_respects_rate_limit() {
     until("the log is compacted past the lagging replica", || {
         count += 1;
         let command = format!("{count:0>4000}");
-        outcome(cluster.at(leader).propose(command.into())).expect("a majority should be up");
+        wait(cluster.at(leader).propose(command.into())).expect("a majority should be up");
         count >= 100 && is_compacted(cluster.at(leader), 10)
     });
     let started_at = time::now();
     cluster.start_with(straggler, Journal::default(), with_rate_limit);
     until_some("the replica has caught up", || {
-        let restored = outcome(
+        let restored = wait(
             cluster
                 .at(straggler)
                 .read_stale(|journal| journal.commands.len()),

@@ -7,7 +7,7 @@ use littleraft::error::{ProposeError, Unavailable};
 use littleraft::request::ProposeOptions;
 
 use crate::common::hosts::{Hosts, compact};
-use crate::common::{Journal, Journals, outcome, stop, test_config, until};
+use crate::common::{Journal, Journals, stop, test_config, until, wait};
 
 /// Returns the numbers of pending, succeeded and failed proposals.
 fn counts(replica: &Replica<Journal>) -> [u64; 3] {
@@ -24,12 +24,12 @@ fn weak_replica_does_not_keep_the_replica_running() {
     let replica = builder.start(Journal::default).unwrap();
     let upgraded = weak.clone().upgrade().unwrap();
     drop(replica);
-    assert_eq!(outcome(upgraded.propose("x".into())), Ok(1));
+    assert_eq!(wait(upgraded.propose("x".into())), Ok(1));
 
     let stopped = upgraded.status_when(|status| status.stopped.is_some());
     drop(upgraded);
     assert!(weak.upgrade().is_none());
-    outcome(stopped).unwrap();
+    wait(stopped).unwrap();
 }
 
 #[test]
@@ -52,10 +52,10 @@ fn proposals_are_counted_on_the_proposing_replica() {
     let pending = follower.propose("awaited".into());
     drop(follower.propose("dropped".into()));
     assert_eq!(counts(follower), [2, 0, 0]);
-    outcome(pending).unwrap();
-    assert_eq!(outcome(follower.propose("last".into())), Ok(3));
-    outcome(follower.read(|_| ())).unwrap();
-    outcome(follower.propose("x".repeat(32 << 20).into())).unwrap_err();
+    wait(pending).unwrap();
+    assert_eq!(wait(follower.propose("last".into())), Ok(3));
+    wait(follower.read(|_| ())).unwrap();
+    wait(follower.propose("x".repeat(32 << 20).into())).unwrap_err();
     assert_eq!(counts(follower), [0, 3, 0]);
     assert_eq!(counts(leader), [0; 3]);
 }
@@ -67,16 +67,16 @@ fn rejected_expired_and_stopped_proposals_count_as_failed() {
     let leader = cluster.at(cluster.leader());
     cluster.hub.isolate(leader.id().0);
     let options = ProposeOptions::new().timeout(Duration::from_millis(100));
-    let expired = outcome(leader.propose_with("expires".into(), options));
+    let expired = wait(leader.propose_with("expires".into(), options));
     assert!(matches!(expired, Err(ProposeError::Unknown(_))));
     until("it has failed", || counts(leader) == [0, 0, 1]);
 
     let large = || leader.propose("x".repeat(600 << 10).into());
     let pending = large();
-    assert_eq!(outcome(large()), Err(Unavailable::Busy.into()));
+    assert_eq!(wait(large()), Err(Unavailable::Busy.into()));
     assert_eq!(counts(leader), [1, 0, 2]);
-    outcome(leader.stop()).unwrap();
-    outcome(pending).unwrap_err();
+    wait(leader.stop()).unwrap();
+    wait(pending).unwrap_err();
     assert_eq!(counts(leader), [0, 0, 3]);
 }
 
@@ -95,7 +95,7 @@ fn log_bytes_span_segments_and_shrink_after_compaction() {
     };
     let command = "x".repeat(COMMAND_BYTES as usize);
     for _ in 0..35 {
-        outcome(cluster.at(1).propose(command.clone().into())).unwrap();
+        wait(cluster.at(1).propose(command.clone().into())).unwrap();
     }
     await_commands(cluster.at(1), 35);
     cluster.kill(1);
@@ -106,6 +106,6 @@ fn log_bytes_span_segments_and_shrink_after_compaction() {
 
     compact(cluster.at(1));
     await_commands(cluster.at(1), 0);
-    outcome(cluster.at(1).propose(command.into())).unwrap();
+    wait(cluster.at(1).propose(command.into())).unwrap();
     await_commands(cluster.at(1), 1);
 }

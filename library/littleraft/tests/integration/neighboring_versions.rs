@@ -14,7 +14,7 @@ use littleraft_core::message::Body;
 use minicbor::data::Type;
 use minicbor::{Decode, Decoder, Encode, Encoder};
 
-use crate::common::{Journal, Journals, outcome, until};
+use crate::common::{Journal, Journals, until, wait};
 use crate::message_examples::messages;
 
 /// The number of the additional fields, which no type has used.
@@ -157,17 +157,17 @@ fn next_version_follows_and_leads_in_the_same_cluster() {
         until("leadership is transferred", || {
             let current = cluster.leader();
             if current != leader {
-                let _ = outcome(cluster.at(current).transfer_leadership(Some(leader.into())));
+                let _ = wait(cluster.at(current).transfer_leadership(Some(leader.into())));
             }
             current == leader
         });
         for id in 1..=3 {
             let command = format!("proposed on {id} while {leader} leads");
-            outcome(cluster.at(id).propose(command.clone().into())).expect("commits");
+            wait(cluster.at(id).propose(command.clone().into())).expect("commits");
             expected.push(command);
         }
         for replica in cluster.running() {
-            let commands = outcome(replica.read(|journal: &Journal| journal.commands.clone()));
+            let commands = wait(replica.read(|journal: &Journal| journal.commands.clone()));
             assert_eq!(commands.as_ref(), Ok(&expected));
         }
     }

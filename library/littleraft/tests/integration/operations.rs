@@ -7,7 +7,7 @@ use littleraft::error::{ProposeError, Unavailable, UnknownCause};
 use littleraft::request::ProposeOptions;
 use littleraft::status::Status;
 
-use crate::common::{Journal, Journals, TIMEOUT, VirtualTime, outcome, test_builder, timing};
+use crate::common::{Journal, Journals, TIMEOUT, VirtualTime, test_builder, timing, wait};
 
 fn timeout(time: Duration) -> ProposeOptions {
     ProposeOptions::new().timeout(time)
@@ -17,14 +17,14 @@ fn timeout(time: Duration) -> ProposeOptions {
 fn command_without_leader_times_out() {
     let cluster = Journals::new(3);
     let leader = cluster.leader();
-    let first = outcome(
+    let first = wait(
         cluster
             .at(leader)
             .propose_with("first".into(), timeout(TIMEOUT)),
     )
     .expect("proposal should succeed");
     assert_eq!(first.response, 1);
-    let status = outcome(
+    let status = wait(
         cluster
             .at(leader)
             .status_when(move |status| status.applied >= first.index),
@@ -32,7 +32,7 @@ fn command_without_leader_times_out() {
     assert!(status.is_ok());
     cluster.hub.isolate(leader);
     let short = Duration::from_millis(100);
-    let lost = outcome(
+    let lost = wait(
         cluster
             .at(leader)
             .propose_with("lost".into(), timeout(short)),
@@ -43,8 +43,8 @@ fn command_without_leader_times_out() {
         "the entry is already in the log"
     );
     let has_no_leader = |status: &Status| status.leader.is_none();
-    outcome(cluster.at(leader).status_when(has_no_leader)).expect("leader should step down");
-    let none = outcome(
+    wait(cluster.at(leader).status_when(has_no_leader)).expect("leader should step down");
+    let none = wait(
         cluster
             .at(leader)
             .propose_with("none".into(), timeout(short)),
@@ -62,7 +62,7 @@ fn stop_completes_all_pending_operations() {
         .expect("replica should start");
     let proposed = replica.propose_with("x".into(), timeout(TIMEOUT));
     let never = replica.status_when(|status| status.leader.is_some());
-    outcome(replica.stop()).expect("replica should stop cleanly");
-    assert_eq!(outcome(proposed), Err(Unavailable::Stopped.into()));
-    outcome(never).expect_err("waiting for a status should fail after the stop");
+    wait(replica.stop()).expect("replica should stop cleanly");
+    assert_eq!(wait(proposed), Err(Unavailable::Stopped.into()));
+    wait(never).expect_err("waiting for a status should fail after the stop");
 }

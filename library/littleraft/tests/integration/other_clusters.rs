@@ -9,11 +9,11 @@ use littleraft_test_support::copy_dir;
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_voters, commands, remove, with_token,
 };
-use crate::common::{Journal, outcome, stop, test_config};
+use crate::common::{Journal, stop, test_config, wait};
 
 /// Returns the members of a cluster that still lists host 3, whose replica has stopped.
 fn cluster_without_third(hosts: &Hosts) -> [Replica<Journal>; 2] {
-    let [first, second, third] = hosts.three();
+    let [first, second, third] = hosts.start_three();
     stop([third]);
     [first, second]
 }
@@ -22,7 +22,7 @@ fn cluster_without_third(hosts: &Hosts) -> [Replica<Journal>; 2] {
 fn start_new(hosts: &Hosts, id: u64) -> Replica<Journal> {
     let host = |id| 6 - id;
     let members = [1, 2, 3].map(|id| (id, hosts.address(host(id))));
-    hosts.start(hosts.on(host(id), id).members(members))
+    hosts.start(hosts.builder_on(host(id), id).members(members))
 }
 
 #[track_caller]
@@ -78,14 +78,14 @@ fn join_waits_for_its_cluster_despite_a_stale_member_file() {
     hosts.delete_data(3);
     let third = hosts.start(hosts.joining(3, 4));
     hosts.await_report(3, "ignoring cluster");
-    let _new = hosts.start(hosts.on(4, 4).members([(4, hosts.address(4))]));
+    let _new = hosts.start(hosts.builder(4).members([(4, hosts.address(4))]));
     assert!(commands(&third).is_empty());
 }
 
 #[test]
 fn wiped_joiner_follows_a_cluster_only_while_it_lists_the_configured_host() {
     let hosts = Hosts::new();
-    let [first, second, _third] = hosts.three();
+    let [first, second, _third] = hosts.start_three();
     let [fourth, fifth] = [4, 5].map(|id| hosts.start(hosts.joining(id, 1)));
     [&fourth, &fifth].into_iter().for_each(await_healthy);
     stop([first, fifth]);
@@ -105,7 +105,7 @@ fn wiped_joiner_follows_a_cluster_only_while_it_lists_the_configured_host() {
 #[test]
 fn cluster_with_the_same_settings_blocks_a_bootstrap_until_it_stops() {
     let hosts = Hosts::new();
-    let initial = hosts.three();
+    let initial = hosts.start_three();
     let fourth = hosts.start(hosts.joining(4, 1));
     await_healthy(&fourth);
     stop(initial);
@@ -141,7 +141,7 @@ fn copy_with_another_token_and_address_refuses_to_start() {
     let hosts = Hosts::new();
     let _production = cluster_without_third(&hosts);
     copy_dir(&hosts.volume(3), &hosts.volume(4));
-    let staging = hosts.on(4, 3).members([(3, hosts.address(4))]);
+    let staging = hosts.builder_on(4, 3).members([(3, hosts.address(4))]);
     assert_refuses_to_start(with_token(staging, "staging"), "another token");
 }
 
@@ -152,7 +152,7 @@ fn cluster_of_one_warns_about_settings_that_name_other_members() {
     for real in settings {
         let hosts = Hosts::new();
         let trial = hosts.start(hosts.initial(1, 1));
-        assert_eq!(outcome(trial.propose(FIRST.into())), Ok(1));
+        assert_eq!(wait(trial.propose(FIRST.into())), Ok(1));
         stop([trial]);
         assert!(!hosts.has_reported(1, "runs alone"));
         await_voters(&hosts.start(real(&hosts)));

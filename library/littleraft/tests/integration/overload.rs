@@ -23,7 +23,7 @@ use littleraft::{Builder, Context, Replica};
 use parking_lot::Mutex;
 
 use crate::common::{
-    Journals, TIMEOUT, outcome, stop, test_builder, test_config, timing, until, until_some,
+    Journals, TIMEOUT, stop, test_builder, test_config, timing, until, until_some, wait,
 };
 
 /// A state machine whose clones share their flags and counters.
@@ -144,16 +144,14 @@ fn backlog_rejects_proposals_and_does_not_delay_stop() {
     let mut backlog: Vec<_> = (0..10_000).map(propose).collect();
     until_some("a proposal is rejected", || {
         let proposal = replica.propose(Bytes::new());
-        let outcome = proposal.wait_timeout(Duration::from_millis(50)).ok();
-        outcome
-            .filter(|result| *result == Err(Unavailable::Busy.into()))
-            .map(drop)
+        let result = proposal.wait_timeout(Duration::from_millis(50)).ok()?;
+        (result == Err(Unavailable::Busy.into())).then_some(())
     });
 
     let stopped = replica.stop();
-    outcome(replica.status_when(|status| status.stopped.is_some())).expect("replica should stop");
+    wait(replica.status_when(|status| status.stopped.is_some())).expect("replica should stop");
     let before = machine.applied.load(SeqCst);
-    assert_eq!(outcome(stopped), Ok(()));
+    assert_eq!(wait(stopped), Ok(()));
     // Derive the delay from the number of applied commands instead of the wall clock, so that load
     // on the host does not inflate it.
     let delay = machine.cost * (machine.applied.load(SeqCst) - before) as u32;
@@ -186,7 +184,7 @@ fn hung_leader_transfers_leadership_and_reports_why() {
     });
     machines[0].is_hung.store(true, SeqCst);
     until_some("a command is applied", || {
-        outcome(replicas[1].propose(Bytes::new())).ok()
+        wait(replicas[1].propose(Bytes::new())).ok()
     });
     // A loaded host may cause elections, so keep transferring leadership back to replica 1 until
     // that replica reports the stall.
@@ -201,7 +199,7 @@ fn hung_leader_transfers_leadership_and_reports_why() {
     assert!(text.contains("apply lag"), "{text}");
     let has_other_leader =
         replicas[0].status_when(|status| status.leader.is_some_and(|id| id != status.id));
-    outcome(has_other_leader).expect("replica should be running");
+    wait(has_other_leader).expect("replica should be running");
     machines[0].is_hung.store(false, SeqCst);
     stop(replicas);
 }
@@ -211,13 +209,13 @@ fn stop_cancels_saving_a_snapshot() {
     let machine = Slow::default();
     let replica = single(&machine);
     machine.has_endless_snapshot.store(true, SeqCst);
-    outcome(replica.propose(Bytes::new())).expect("proposal should succeed");
+    wait(replica.propose(Bytes::new())).expect("proposal should succeed");
     let snapshot = replica.take_snapshot();
     until("the snapshot is being written", || {
         machine.is_writing_snapshot.load(SeqCst)
     });
-    assert_eq!(outcome(replica.stop()), Ok(()));
-    assert_eq!(outcome(snapshot), Err(Unavailable::Stopped.into()));
+    assert_eq!(wait(replica.stop()), Ok(()));
+    assert_eq!(wait(snapshot), Err(Unavailable::Stopped.into()));
 }
 
 #[test]
@@ -236,7 +234,7 @@ fn stop_cancels_sending_a_snapshot() {
     });
     let propose = || {
         until_some("a command is applied", || {
-            outcome(replicas[0].propose(Bytes::new())).ok()
+            wait(replicas[0].propose(Bytes::new())).ok()
         })
     };
     propose();
@@ -246,7 +244,7 @@ fn stop_cancels_sending_a_snapshot() {
         propose();
         let is_compacted = |replica: &Replica<_>| {
             matches!(
-                outcome(replica.export_entries(last + 10, 1)),
+                wait(replica.export_entries(last + 10, 1)),
                 Err(ReadError::Compacted { .. })
             )
         };
@@ -279,10 +277,10 @@ fn concurrent_waiters_receive_the_final_status() {
         })
     });
     has_entered.recv().expect("channel should be open");
-    assert_eq!(outcome(replica.stop()), Ok(()));
+    assert_eq!(wait(replica.stop()), Ok(()));
     resume.send(()).expect("channel should be open");
     for waiter in [first, second.join().expect("thread should not panic")] {
-        let status = outcome(waiter).expect("condition should hold");
+        let status = wait(waiter).expect("condition should hold");
         assert_eq!(status.stopped, Some(StopReason::Requested));
     }
 }
@@ -295,8 +293,7 @@ fn unrealistically_short_timeouts_are_rejected() {
             heartbeat: Duration::from_micros(heartbeat),
             election: Duration::from_micros(election),
         };
-        let error =
-            outcome(cluster.at(1).set_timing(timing)).expect_err("timing should be rejected");
+        let error = wait(cluster.at(1).set_timing(timing)).expect_err("timing should be rejected");
         assert!(error.to_string().contains("at least 10ms"), "{error}");
         let builder = builder(&MemoryCluster::new(), 1, 1).timing(timing);
         let started = builder.start(Slow::default);
@@ -336,13 +333,13 @@ fn stop_cancels_verifying_a_typed_snapshot() {
     let replica = builder(&MemoryCluster::new(), 1, 1)
         .start(|| Large(Vec::new()))
         .expect("replica should start");
-    outcome(replica.propose(())).expect("proposal should succeed");
+    wait(replica.propose(())).expect("proposal should succeed");
     let snapshot = replica.take_snapshot();
     until("verification has started", || {
         DECODED.load(Ordering::SeqCst) > 0
     });
-    outcome(replica.stop()).expect("replica should stop cleanly");
-    assert!(outcome(snapshot).is_err());
+    wait(replica.stop()).expect("replica should stop cleanly");
+    assert!(wait(snapshot).is_err());
     assert!(DECODED.load(Ordering::SeqCst) < PARTS);
 }
 
@@ -359,11 +356,11 @@ fn timeouts_free_the_proposal_queue() {
     // Together, these commands are twice as large as the queue.
     for _ in 0..8 {
         until("the queue accepts a command", || {
-            let result = outcome(follower.propose_with(command.clone(), options));
+            let result = wait(follower.propose_with(command.clone(), options));
             let error = result.expect_err("follower should be isolated");
             error != Unavailable::Busy.into()
         });
     }
     cluster.hub.heal();
-    assert_eq!(outcome(follower.propose("small".into())), Ok(1));
+    assert_eq!(wait(follower.propose("small".into())), Ok(1));
 }

@@ -11,7 +11,7 @@ use littleraft::{Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::hosts::Hosts;
-use crate::common::{Journal, outcome, prepared, response, stop, until_some};
+use crate::common::{Journal, prepared, response, stop, until_some, wait};
 
 /// Starts one of three replicas, which panics on the command `panic` unless it is corrected.
 fn start(hosts: &Hosts, id: u64, is_corrected: bool) -> Replica<Journal> {
@@ -25,7 +25,7 @@ fn start(hosts: &Hosts, id: u64, is_corrected: bool) -> Replica<Journal> {
 /// Waits until the replica has stopped at a poison entry, and returns the index of that entry.
 fn poison_index<M: RawStateMachine>(replica: &Replica<M>) -> u64 {
     until_some("the replica stops", || replica.status().stopped);
-    match outcome(replica.stop()) {
+    match wait(replica.stop()) {
         Err(StopReason::Command { index, .. }) => index,
         other => panic!("unexpected stop result: {other:?}"),
     }
@@ -35,7 +35,7 @@ fn poison_index<M: RawStateMachine>(replica: &Replica<M>) -> u64 {
 fn corrected_binary_continues_a_stopped_cluster() {
     let hosts = Hosts::new();
     let replicas = [1, 2, 3].map(|id| start(&hosts, id, false));
-    assert_eq!(outcome(replicas[0].propose("before".into())), Ok(1));
+    assert_eq!(wait(replicas[0].propose("before".into())), Ok(1));
     drop(replicas[0].propose("panic".into()));
 
     // The last replica may lose its quorum before it learns that the entry is committed.
@@ -52,13 +52,13 @@ fn corrected_binary_continues_a_stopped_cluster() {
     stop(replicas);
 
     let replicas = [1, 2, 3].map(|id| start(&hosts, id, true));
-    assert_eq!(outcome(replicas[0].propose("after".into())), Ok(3));
+    assert_eq!(wait(replicas[0].propose("after".into())), Ok(3));
     for replica in &replicas {
-        let commands = outcome(replica.read(|journal| journal.commands.clone()));
+        let commands = wait(replica.read(|journal| journal.commands.clone()));
         assert_eq!(commands.unwrap(), ["before", "panic", "after"]);
     }
     let entries = until_some("the entry is exported", || {
-        let entries = outcome(replicas[0].export_entries(index, 1)).unwrap();
+        let entries = wait(replicas[0].export_entries(index, 1)).unwrap();
         Some(entries).filter(|entries| !entries.is_empty())
     });
     assert_eq!(entries[0].payload, "panic");
@@ -109,7 +109,7 @@ fn corrected_binary_applies_the_command_exactly_once() {
     let disk = Disk::default();
     let fragile = prepared(Fragile(Counter::open(&disk)));
     let replica = hosts.initial(1, 1).start_any(fragile).unwrap();
-    let mut session = outcome(replica.register_session()).unwrap();
+    let mut session = wait(replica.register_session()).unwrap();
     let options = ProposeOptions::new().request_id(session.next_request_id());
     assert_eq!(
         response(replica.propose_with("panic".into(), options)),
@@ -121,5 +121,5 @@ fn corrected_binary_applies_the_command_exactly_once() {
     let replica = hosts.initial(1, 1).start_any(corrected).unwrap();
     let retry = replica.propose_with("panic".into(), options);
     assert_eq!(response(retry), Ok(1));
-    assert_eq!(outcome(replica.propose("+".into())), Ok(2));
+    assert_eq!(wait(replica.propose("+".into())), Ok(2));
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use crate::common::{Journals, outcome, test_config, until_some};
+use crate::common::{Journals, test_config, until_some, wait};
 
 #[test]
 fn dropped_and_expired_reads_do_not_run() {
@@ -22,10 +22,10 @@ fn dropped_and_expired_reads_do_not_run() {
         replica.read(move |_| runs.fetch_add(1, Ordering::SeqCst))
     };
     let blocking = replica.read_stale(move |_| blocked.recv());
-    assert!(outcome(read()).is_err());
+    assert!(wait(read()).is_err());
     drop(read());
     drop(release);
-    outcome(blocking).unwrap().value.unwrap_err();
-    until_some("a read", || outcome(replica.read(|_| ())).ok());
+    wait(blocking).unwrap().value.unwrap_err();
+    until_some("a read", || wait(replica.read(|_| ())).ok());
     assert_eq!(runs.load(Ordering::SeqCst), 0);
 }

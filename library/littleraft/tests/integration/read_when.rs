@@ -14,18 +14,18 @@ use littleraft_tools::restore::Restoration;
 
 use crate::common::filter::Filter;
 use crate::common::hosts::{Hosts, await_status, await_voters, compact, propose};
-use crate::common::{Journal, Journals, TIMEOUT, outcome, stop, test_config, time};
+use crate::common::{Journal, Journals, TIMEOUT, stop, test_config, time, wait};
 
 const LIMIT: usize = 65_536;
 
 /// Waits for at least `count` commands, and returns their number.
-fn wait_for(replica: &Replica<Journal>, count: usize) -> Pending<usize, ReadError> {
+fn read_when_length(replica: &Replica<Journal>, count: usize) -> Pending<usize, ReadError> {
     replica.read_when(move |journal| Some(journal.commands.len()).filter(|len| *len >= count))
 }
 
 /// Waits until the replica has checked all earlier calls of `read_when`.
 fn await_check(replica: &Replica<Journal>) {
-    outcome(replica.read_stale(|_| ())).unwrap();
+    wait(replica.read_stale(|_| ())).unwrap();
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn current_state_is_checked_without_a_leader() {
     cluster.kill(2);
     cluster.kill(3);
     time::sleep(TIMEOUT);
-    assert_eq!(outcome(wait_for(cluster.at(1), 1)), Ok(1));
+    assert_eq!(wait(read_when_length(cluster.at(1), 1)), Ok(1));
 }
 
 #[test]
@@ -43,12 +43,12 @@ fn wait_outlasts_the_timeout_and_sees_a_later_command() {
     let cluster = Journals::new(3);
     let leader = cluster.at(cluster.leader());
     let follower = cluster.at(cluster.follower());
-    let waiting = wait_for(follower, 2);
+    let waiting = read_when_length(follower, 2);
     propose(leader, "first");
     time::sleep(2 * TIMEOUT);
     assert!(!waiting.is_ready());
     propose(leader, "second");
-    assert_eq!(outcome(waiting), Ok(2));
+    assert_eq!(wait(waiting), Ok(2));
 }
 
 #[test]
@@ -66,14 +66,14 @@ fn change_in_a_snapshot_is_seen() {
     cluster.hub.isolate(follower.id().0);
     compact(leader);
     cluster.hub.heal();
-    assert_eq!(outcome(waiting), Ok(1));
+    assert_eq!(wait(waiting), Ok(1));
 }
 
 #[test]
 fn wait_continues_from_joining_to_the_initial_state() {
     let hosts = Hosts::new();
     let joining = hosts.start(hosts.joining(2, 1));
-    assert_eq!(outcome(wait_for(&joining, 0)), Ok(0));
+    assert_eq!(wait(read_when_length(&joining, 0)), Ok(0));
     let waiting = joining.read_when(|journal| journal.commands.first().cloned());
     await_check(&joining);
     let factory = || Journal {
@@ -81,15 +81,15 @@ fn wait_continues_from_joining_to_the_initial_state() {
         ..Journal::default()
     };
     let _founder = hosts.track(hosts.initial(1, 1).start(factory).unwrap());
-    assert_eq!(outcome(waiting), Ok("initial".into()));
+    assert_eq!(wait(waiting), Ok("initial".into()));
 }
 
 #[test]
 fn backup_that_is_restored_after_joining_is_seen() {
     let hosts = Hosts::new();
-    let original = hosts.start(hosts.on(3, 3).members([(3, hosts.address(3))]));
+    let original = hosts.start(hosts.builder(3).members([(3, hosts.address(3))]));
     propose(&original, "x");
-    let mut backup = outcome(original.export_snapshot()).unwrap();
+    let mut backup = wait(original.export_snapshot()).unwrap();
     let mut bytes = Vec::new();
     backup.write_to(&mut bytes).unwrap();
     let replay = Replay::begin(Journal::default(), backup.position, Cursor::new(bytes)).unwrap();
@@ -104,11 +104,11 @@ fn backup_that_is_restored_after_joining_is_seen() {
         hosts.start(hosts.initial(id, 2).cluster(transport))
     };
     let first = start(1);
-    let waiting = wait_for(&first, 1);
+    let waiting = read_when_length(&first, 1);
     await_check(&first);
     assert!(!waiting.is_ready());
     let _second = start(2);
-    assert_eq!(outcome(waiting), Ok(1));
+    assert_eq!(wait(waiting), Ok(1));
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn witness_checks_its_placeholder() {
     let _full = [1, 2].map(|id| hosts.start(hosts.initial(id, 3).config(config.clone())));
     let witness = hosts.start_witness(hosts.initial(3, 3).config(config));
     await_status(&witness, |status| status.leader.is_some());
-    assert_eq!(outcome(witness.read_when(|_| Some(()))), Ok(()));
+    assert_eq!(wait(witness.read_when(|_| Some(()))), Ok(()));
 }
 
 #[test]
@@ -127,11 +127,11 @@ fn stop_fails_the_wait() {
     let member = hosts.start(hosts.initial(1, 1));
     let joining = hosts.start(hosts.joining(2, 3));
     for replica in [member, joining] {
-        let waiting = wait_for(&replica, 1);
+        let waiting = read_when_length(&replica, 1);
         await_check(&replica);
         stop([replica.clone()]);
-        for pending in [waiting, wait_for(&replica, 0)] {
-            assert_eq!(outcome(pending), Err(Unavailable::Stopped.into()));
+        for pending in [waiting, read_when_length(&replica, 0)] {
+            assert_eq!(wait(pending), Err(Unavailable::Stopped.into()));
         }
     }
 }
@@ -141,26 +141,26 @@ fn repair_fails_the_wait() {
     let hosts = Hosts::new();
     let [first, _second, third] = [1, 2, 3].map(|id| hosts.start(hosts.initial(id, 3)));
     propose(&third, "before");
-    let waiting = wait_for(&third, 2);
+    let waiting = read_when_length(&third, 2);
     third.report_corruption(|_| Err(ErrorKind::InvalidData.into()));
-    assert_eq!(outcome(waiting), Err(Unavailable::Repairing.into()));
+    assert_eq!(wait(waiting), Err(Unavailable::Repairing.into()));
 
     await_status(&third, |status| status.repair.is_some());
     await_voters(&third);
-    let waiting = wait_for(&third, 2);
+    let waiting = read_when_length(&third, 2);
     propose(&first, "after");
-    assert_eq!(outcome(waiting), Ok(2));
+    assert_eq!(wait(waiting), Ok(2));
 }
 
 #[test]
 fn repair_of_a_joining_replica_fails_the_wait() {
     let hosts = Hosts::new();
-    let [_first, _second, third] = hosts.three_stores(|builder| builder);
+    let [_first, _second, third] = hosts.start_three_stores(|builder| builder);
     stop([third]);
     hosts.delete_log(3);
     let third = hosts.start_store(hosts.initial(3, 3));
     let waiting = third.read_when(|_| None::<()>);
-    assert_eq!(outcome(waiting), Err(Unavailable::Repairing.into()));
+    assert_eq!(wait(waiting), Err(Unavailable::Repairing.into()));
 }
 
 #[test]
@@ -171,11 +171,11 @@ fn panic_fails_only_its_wait() {
         assert!(journal.commands.is_empty(), "injected panic");
         None::<()>
     });
-    let waiting = wait_for(replica, 2);
+    let waiting = read_when_length(replica, 2);
     propose(replica, "first");
-    assert_eq!(outcome(panicking), Err(ReadError::Panicked));
+    assert_eq!(wait(panicking), Err(ReadError::Panicked));
     propose(replica, "second");
-    assert_eq!(outcome(waiting), Ok(2));
+    assert_eq!(wait(waiting), Ok(2));
 }
 
 #[test]
@@ -183,15 +183,18 @@ fn waits_have_their_own_limit() {
     let cluster = Journals::new(1);
     let replica = cluster.at(1);
     propose(replica, "first");
-    let mut waiting = Vec::from_iter((0..LIMIT).map(|_| wait_for(replica, 2)));
-    outcome(replica.read(|_| ())).unwrap();
-    outcome(replica.read_stale(|_| ())).unwrap();
-    assert_eq!(outcome(wait_for(replica, 0)), Err(Unavailable::Busy.into()));
+    let mut waiting = Vec::from_iter((0..LIMIT).map(|_| read_when_length(replica, 2)));
+    wait(replica.read(|_| ())).unwrap();
+    wait(replica.read_stale(|_| ())).unwrap();
+    assert_eq!(
+        wait(read_when_length(replica, 0)),
+        Err(Unavailable::Busy.into())
+    );
 
     waiting.pop();
-    waiting.push(wait_for(replica, 2));
+    waiting.push(read_when_length(replica, 2));
     propose(replica, "second");
-    assert!(waiting.into_iter().all(|wait| outcome(wait) == Ok(2)));
+    assert!(waiting.into_iter().all(|pending| wait(pending) == Ok(2)));
 }
 
 #[test]

@@ -9,8 +9,8 @@ use littleraft::error::{ProposeError, ReadError, Unavailable, UnknownCause};
 use littleraft::request::ProposeOptions;
 
 use crate::common::{
-    Journal, Journals, TIMEOUT, assert_proposal_times_out, outcome, response, test_config, time,
-    until, until_some,
+    Journal, Journals, TIMEOUT, assert_proposal_times_out, response, test_config, time, until,
+    until_some, wait,
 };
 
 #[test]
@@ -24,16 +24,16 @@ fn read_at_least_sees_write_on_any_replica() {
     let leader = cluster.leader();
     let follower = cluster.follower();
     for number in 1..=50 {
-        outcome(cluster.at(leader).propose(format!("{number}").into()))
+        wait(cluster.at(leader).propose(format!("{number}").into()))
             .expect("proposal should succeed");
         let token = cluster.at(leader).status().applied;
         let read = cluster
             .at(follower)
             .read_at_least(token, |journal| journal.commands.len());
-        assert_eq!(outcome(read), Ok(number));
+        assert_eq!(wait(read), Ok(number));
     }
     let index = cluster.at(leader).status().last_index + 1_000;
-    let error = outcome(cluster.at(follower).read_at_least(index, |_| ()));
+    let error = wait(cluster.at(follower).read_at_least(index, |_| ()));
     assert_eq!(error, Err(Unavailable::NotReached(index).into()));
 }
 
@@ -41,7 +41,7 @@ fn read_at_least_sees_write_on_any_replica() {
 fn isolated_leader_serves_no_read_or_query() {
     let cluster = Journals::new(3);
     let leader = cluster.at(cluster.leader());
-    assert_eq!(outcome(leader.read(|_| ())), Ok(()));
+    assert_eq!(wait(leader.read(|_| ())), Ok(()));
     cluster.hub.isolate(leader.id().0);
     let read = leader.read(|_| ());
     let query = leader.query_leader("count");
@@ -49,8 +49,8 @@ fn isolated_leader_serves_no_read_or_query() {
     assert!(!read.is_ready(), "no quorum has confirmed the read");
     assert!(!query.is_ready(), "no quorum has confirmed the query");
     cluster.hub.heal();
-    assert_eq!(outcome(read), Ok(()));
-    outcome(query).expect("query should succeed");
+    assert_eq!(wait(read), Ok(()));
+    wait(query).expect("query should succeed");
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn any_replica_can_query_the_leader() {
     let follower = cluster.follower();
     let term = cluster.at(leader).status().term;
     for sender in [leader, follower] {
-        let answer = outcome(cluster.at(sender).query_leader("who leads"));
+        let answer = wait(cluster.at(sender).query_leader("who leads"));
         assert_eq!(
             answer,
             Ok(format!("{sender} asks who leads in term {term}").into())
@@ -68,14 +68,14 @@ fn any_replica_can_query_the_leader() {
     }
     let bytes = (16 << 10) + 1;
     let max_bytes = 16 << 10;
-    let too_long = outcome(cluster.at(leader).query_leader(vec![0; bytes]));
+    let too_long = wait(cluster.at(leader).query_leader(vec![0; bytes]));
     let sizes = format!("limit: {max_bytes} bytes, size: {bytes} bytes");
     assert!(matches!(too_long, Err(ReadError::Invalid(text)) if text.contains(&sizes)));
 
     cluster.kill(leader);
     // The query is first sent to the failed leader.
     let answer =
-        outcome(cluster.at(follower).query_leader("who leads")).expect("query should be retried");
+        wait(cluster.at(follower).query_leader("who leads")).expect("query should be retried");
     assert!(!answer.ends_with(format!("in term {term}").as_bytes()));
 }
 
@@ -84,12 +84,12 @@ fn stale_read_reports_time_since_last_contact() {
     let mut cluster = Journals::new(3);
     let leader = cluster.leader();
     let follower = cluster.follower();
-    outcome(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
+    wait(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
     let token = cluster.at(leader).status().applied;
-    outcome(cluster.at(follower).read_at_least(token, |_| ()))
+    wait(cluster.at(follower).read_at_least(token, |_| ()))
         .expect("follower should apply the write");
     let stale = || {
-        outcome(
+        wait(
             cluster
                 .at(follower)
                 .read_stale(|journal| journal.commands.len()),
@@ -101,7 +101,7 @@ fn stale_read_reports_time_since_last_contact() {
     let others = [1, 2, 3].into_iter().filter(|id| *id != follower);
     others.for_each(|id| cluster.kill(id));
     let isolated = until_some("the follower is out of contact", || {
-        let read = outcome(
+        let read = wait(
             cluster
                 .at(follower)
                 .read_stale(|journal| journal.commands.len()),
@@ -112,7 +112,7 @@ fn stale_read_reports_time_since_last_contact() {
     assert_eq!(isolated.value, 1);
     cluster.kill(follower);
     cluster.start(follower);
-    let restarted = outcome(cluster.at(follower).read_stale(|_| ())).expect("read should succeed");
+    let restarted = wait(cluster.at(follower).read_stale(|_| ())).expect("read should succeed");
     assert_eq!(restarted.since_last_contact, Duration::MAX);
 }
 
@@ -124,11 +124,11 @@ fn followers_apply_without_a_heartbeat() {
         heartbeat: TIMEOUT,
         election: 10 * TIMEOUT,
     };
-    outcome(leader.set_timing(silent)).expect("timing should be valid");
+    wait(leader.set_timing(silent)).expect("timing should be valid");
     let started_at = time::now();
     // The first write may still be followed by a heartbeat at the previous interval.
     for _ in 0..3 {
-        outcome(leader.propose("x".into())).expect("proposal should succeed");
+        wait(leader.propose("x".into())).expect("proposal should succeed");
         let index = leader.status().applied;
         until("all replicas have applied the write", || {
             let mut replicas = cluster.running();
@@ -160,7 +160,7 @@ fn lease_read_needs_no_round_trip() {
             running.find(|replica| replica.status().state == littleraft::status::State::Leader);
         leader.map(|replica| replica.id().0)
     });
-    outcome(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
+    wait(cluster.at(leader).propose("x".into())).expect("proposal should succeed");
     until("all followers have granted the lease", || {
         let applied = |id| cluster.at(id).status().applied;
         let all = [1, 2, 3].map(applied);
@@ -168,16 +168,16 @@ fn lease_read_needs_no_round_trip() {
     });
     let others = [1, 2, 3].into_iter().filter(|id| *id != leader);
     others.for_each(|id| cluster.kill(id));
-    let read = outcome(cluster.at(leader).read(|journal| journal.commands.len()));
+    let read = wait(cluster.at(leader).read(|journal| journal.commands.len()));
     assert_eq!(read, Ok(1));
 }
 
 #[test]
 fn read_after_blocked_command_times_out() {
     let machine = Journal::default();
-    let stuck_flag = machine.stuck.clone();
-    let is_stuck = machine.is_stuck.clone();
-    stuck_flag.store(true, Ordering::SeqCst);
+    let should_block = machine.should_block.clone();
+    let is_blocked = machine.is_blocked.clone();
+    should_block.store(true, Ordering::SeqCst);
     let mut cluster = Journals::on_threads(1);
     cluster.kill(1);
     let with_short_timeout = |builder: Builder<Journal>| {
@@ -188,17 +188,17 @@ fn read_after_blocked_command_times_out() {
     cluster.start_with(1, machine, with_short_timeout);
     // Otherwise, the command could time out before the election.
     cluster.leader();
-    let stuck = cluster.at(1).propose("stuck".into());
+    let blocked = cluster.at(1).propose("stuck".into());
     until("the state machine is blocked", || {
-        is_stuck.load(Ordering::SeqCst)
+        is_blocked.load(Ordering::SeqCst)
     });
-    let read = outcome(cluster.at(1).read(|journal| journal.commands.len()));
+    let read = wait(cluster.at(1).read(|journal| journal.commands.len()));
     assert_eq!(read, Err(Unavailable::MachineBusy.into()));
     assert_eq!(
-        outcome(stuck),
+        wait(blocked),
         Err(ProposeError::Unknown(UnknownCause::Timeout))
     );
-    stuck_flag.store(false, Ordering::SeqCst);
+    should_block.store(false, Ordering::SeqCst);
     let options = ProposeOptions::new().timeout(TIMEOUT);
     let proposed = cluster.at(1).propose_with("on".into(), options);
     assert_eq!(response(proposed), Ok(2));

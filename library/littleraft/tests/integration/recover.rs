@@ -18,8 +18,8 @@ use crate::common::hosts::{Hosts, await_leadership, find_leader};
 use crate::common::log::offline_log;
 use crate::common::store::{Mode, total};
 use crate::common::{
-    Journal, await_entry, outcome, prepared, read_commands, stop, test_config, timing, until,
-    until_some, voters,
+    Journal, await_joined, prepared, read_commands, stop, test_config, timing, until, until_some,
+    voters, wait,
 };
 
 /// Starts a replica that takes frequent snapshots.
@@ -53,12 +53,12 @@ fn accept() -> Recovery {
 fn survivor_continues_alone_and_rejects_old_members() {
     let hosts = Hosts::new();
     let cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
-    cluster.iter().for_each(await_entry);
+    cluster.iter().for_each(await_joined);
     let mut acknowledged = Vec::new();
     for number in 0..70 {
         acknowledged.push(format!("command {number}"));
         let command = acknowledged[number].clone();
-        outcome(cluster[0].propose(command.into())).expect("proposal should succeed");
+        wait(cluster[0].propose(command.into())).expect("proposal should succeed");
     }
     let old_cluster = cluster[0].status().cluster_id;
     until("the survivor has all commands", || {
@@ -97,7 +97,7 @@ fn survivor_continues_alone_and_rejects_old_members() {
     assert_eq!(read_commands(&first), acknowledged);
     assert_eq!(voters(&first), [1]);
     assert!(first.status().term > survivor.term);
-    outcome(first.propose("alone".into())).expect("proposal should succeed");
+    wait(first.propose("alone".into())).expect("proposal should succeed");
     acknowledged.push("alone".into());
 
     // The old members restart and form a majority of the old cluster. The two clusters run
@@ -111,7 +111,7 @@ fn survivor_continues_alone_and_rejects_old_members() {
     );
     assert!(reason.contains(&expected), "{reason}");
     let old_members = [second, start(&hosts, 3)];
-    outcome(old_members[0].propose("of the old cluster".into()))
+    wait(old_members[0].propose("of the old cluster".into()))
         .expect("the old members should form a majority");
     assert_eq!(read_commands(&first), acknowledged);
     assert_eq!(
@@ -132,9 +132,9 @@ fn survivor_continues_alone_and_rejects_old_members() {
         }
         joined.push(hosts.start(hosts.idle(id)));
         let change = MemberChange::new().add(id, hosts.address(id));
-        outcome(first.change_members(change)).expect("replica should be added");
+        wait(first.change_members(change)).expect("replica should be added");
     }
-    outcome(joined[0].propose("together".into())).expect("proposal should succeed");
+    wait(joined[0].propose("together".into())).expect("proposal should succeed");
     acknowledged.push("together".into());
     for replica in &joined {
         assert_eq!(read_commands(replica), acknowledged);
@@ -156,12 +156,12 @@ fn survivor_continues_alone_and_rejects_old_members() {
 fn recovery_commits_uncommitted_entries() {
     let hosts = Hosts::new();
     let mut cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
-    cluster.iter().for_each(await_entry);
+    cluster.iter().for_each(await_joined);
     // The leader must not step down between losing its followers and appending the last entry.
     let mut long_election = timing();
     long_election.election = std::time::Duration::from_secs(5);
-    outcome(cluster[0].set_timing(long_election)).expect("timing should be accepted");
-    outcome(cluster[0].propose("sure".into())).expect("proposal should succeed");
+    wait(cluster[0].set_timing(long_election)).expect("timing should be accepted");
+    wait(cluster[0].propose("sure".into())).expect("proposal should succeed");
     let leader = find_leader(&cluster);
     let leader = cluster.swap_remove(leader);
     stop(cluster);
@@ -200,15 +200,14 @@ fn receive(hosts: &Hosts, from: u64, to: u64) -> LogId {
 fn recovery_uses_received_snapshot_ahead_of_log() {
     let hosts = Hosts::new();
     let mut cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
-    cluster.iter().for_each(await_entry);
-    outcome(cluster[0].propose("early".into())).expect("proposal should succeed");
+    cluster.iter().for_each(await_joined);
+    wait(cluster[0].propose("early".into())).expect("proposal should succeed");
     until("the third replica has the command", || {
         read_commands(&cluster[2]).len() == 1
     });
     stop(cluster.pop());
     for number in 0..70 {
-        outcome(cluster[0].propose(format!("late {number}").into()))
-            .expect("proposal should succeed");
+        wait(cluster[0].propose(format!("late {number}").into())).expect("proposal should succeed");
     }
     stop(cluster);
     let log = inspect_cluster(hosts.data(3))
@@ -239,7 +238,7 @@ fn recovery_uses_received_snapshot_ahead_of_log() {
     let commands = read_commands(&third);
     assert_eq!(commands[..2], ["early", "late 0"]);
     assert!(commands.len() as u64 <= newer.index);
-    outcome(third.propose("on".into())).expect("proposal should succeed");
+    wait(third.propose("on".into())).expect("proposal should succeed");
     stop([third]);
     let third = start(&hosts, 3);
     assert_eq!(
@@ -257,9 +256,9 @@ fn durable_state_machine_resumes_with_new_membership() {
         start_with(&hosts, hosts.initial(id, 3), machine)
     };
     let cluster: Vec<_> = (1..=3).map(start).collect();
-    cluster.iter().for_each(await_entry);
+    cluster.iter().for_each(await_joined);
     for total in 1..=70 {
-        assert_eq!(outcome(cluster[2].propose("+1".into())), Ok(total));
+        assert_eq!(wait(cluster[2].propose("+1".into())), Ok(total));
     }
     stop(cluster);
     let (count, position, _) = disks[2].at();
@@ -284,7 +283,7 @@ fn durable_state_machine_resumes_with_new_membership() {
     let third = start(3);
     await_leadership(&third);
     assert_eq!(
-        outcome(third.propose("+1".into())),
+        wait(third.propose("+1".into())),
         Ok(72),
         "no command should be applied twice"
     );
@@ -324,7 +323,7 @@ fn unrecoverable_directory_is_rejected_with_reason() {
     );
 
     let alone = hosts.start(hosts.initial(1, 1));
-    outcome(alone.propose("x".into())).expect("proposal should succeed");
+    wait(alone.propose("x".into())).expect("proposal should succeed");
     let running = rejection(&hosts.data(1));
     assert!(
         running.contains(&about(1, "is in use by another")),
@@ -341,7 +340,7 @@ fn unrecoverable_directory_is_rejected_with_reason() {
         "{message}"
     );
 
-    stop([hosts.start(hosts.on(3, 3).members([(3, hosts.address(3))]))]);
+    stop([hosts.start(hosts.builder(3).members([(3, hosts.address(3))]))]);
     let manifest = hosts.data(3).join("manifest");
     fs::write(&manifest, "corrupt").expect("write should succeed");
     let message = rejection(&hosts.data(3));
@@ -352,9 +351,9 @@ fn unrecoverable_directory_is_rejected_with_reason() {
 fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
     let hosts = Hosts::new();
     let cluster: Vec<_> = (1..=3).map(|id| start(&hosts, id)).collect();
-    cluster.iter().for_each(await_entry);
-    assert_eq!(outcome(cluster[2].propose("first".into())), Ok(1));
-    outcome(cluster[2].take_snapshot()).expect("snapshot should succeed");
+    cluster.iter().for_each(await_joined);
+    assert_eq!(wait(cluster[2].propose("first".into())), Ok(1));
+    wait(cluster[2].take_snapshot()).expect("snapshot should succeed");
     stop(cluster);
     let last = inspect_cluster(hosts.data(3)).expect("inspects").last;
     let ahead = accept().machine(&counter_at(LogId::new(last.index + 1, last.term)));
@@ -369,9 +368,9 @@ fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
 #[test]
 fn recovery_does_not_repeat_commands_that_the_store_has_stored() {
     let hosts = Hosts::new();
-    let replicas = hosts.three_stores(|builder| builder);
-    let committed = outcome(replicas[0].read(|store| store.current.clone())).unwrap();
-    (101..=102).for_each(|sum| assert_eq!(outcome(replicas[0].propose(1)), Ok(sum)));
+    let replicas = hosts.start_three_stores(|builder| builder);
+    let committed = wait(replicas[0].read(|store| store.current.clone())).unwrap();
+    (101..=102).for_each(|sum| assert_eq!(wait(replicas[0].propose(1)), Ok(sum)));
     stop(replicas);
     let mut store = hosts.open_store(1, Mode::PerCommand);
     (store.current.position, store.current.library) = (committed.position, committed.library);
@@ -390,10 +389,10 @@ fn recovery_does_not_repeat_commands_that_the_store_has_stored() {
 #[test]
 fn recovery_rejects_a_store_that_is_ahead_of_the_log() {
     let hosts = Hosts::new();
-    stop(hosts.three_stores(|builder| builder));
+    stop(hosts.start_three_stores(|builder| builder));
     copy_dir(&hosts.volume(1), &hosts.volume(4));
     let replicas = [1, 2, 3].map(|id| hosts.start_store(hosts.initial(id, 3)));
-    (101..=102).for_each(|sum| assert_eq!(outcome(replicas[0].propose(1)), Ok(sum)));
+    (101..=102).for_each(|sum| assert_eq!(wait(replicas[0].propose(1)), Ok(sum)));
     stop(replicas);
 
     // The copy has the old log and the old commit, but has stored the new commands.

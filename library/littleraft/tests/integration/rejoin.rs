@@ -14,13 +14,13 @@ use crate::common::hosts::{
 };
 use crate::common::store::{Mode, total};
 use crate::common::{
-    Journal, Journals, TIMEOUT, await_entry, outcome, stop, test_config, timing, until_some,
+    Journal, Journals, TIMEOUT, await_joined, stop, test_config, timing, until_some, wait,
 };
 
 #[test]
 fn wiped_member_rejoins_and_votes() {
     Hosts::on_each_transport(|hosts| {
-        let [first, second, third] = hosts.three();
+        let [first, second, third] = hosts.start_three();
         let old_directory = third.status().members[2].directory_id;
         stop([third]);
         hosts.wipe(3);
@@ -42,7 +42,7 @@ fn wiped_member_rejoins_and_votes() {
 fn first_proposal_of_a_wiped_member_succeeds() {
     for needs_snapshot in [false, true] {
         let hosts = Hosts::new();
-        let replicas = hosts.three();
+        let replicas = hosts.start_three();
         if needs_snapshot {
             replicas[1..].iter().for_each(compact);
         }
@@ -51,7 +51,7 @@ fn first_proposal_of_a_wiped_member_succeeds() {
         hosts.delete_data(1);
 
         let [first, _second, _third] = [1, 2, 3].map(|id| hosts.start(hosts.initial(id, 3)));
-        assert_eq!(outcome(first.propose("next".into())), Ok(count + 1));
+        assert_eq!(wait(first.propose("next".into())), Ok(count + 1));
         assert_eq!(read(&first, |journal| journal.restored > 0), needs_snapshot);
     }
 }
@@ -59,7 +59,7 @@ fn first_proposal_of_a_wiped_member_succeeds() {
 #[test]
 fn wiped_member_rejoins_with_a_custom_disk_and_without_self_healing() {
     let mut cluster = Journals::new(3);
-    assert_eq!(outcome(cluster.at(1).propose(FIRST.into())), Ok(1));
+    assert_eq!(wait(cluster.at(1).propose(FIRST.into())), Ok(1));
     cluster.kill(3);
     cluster.disks[2] = MemoryDisk::new();
     cluster.start_with(3, Journal::default(), |builder| {
@@ -71,7 +71,7 @@ fn wiped_member_rejoins_with_a_custom_disk_and_without_self_healing() {
 #[test]
 fn wiped_member_is_repaired_by_a_leader_that_it_does_not_list() {
     let hosts = Hosts::new();
-    let [_first, _second, third] = hosts.three();
+    let [_first, _second, third] = hosts.start_three();
     make_leader(&hosts.start(hosts.joining(4, 1)));
     stop([third]);
     hosts.wipe(3);
@@ -81,7 +81,7 @@ fn wiped_member_is_repaired_by_a_leader_that_it_does_not_list() {
 #[test]
 fn wiped_member_reports_that_it_waits_for_a_leader() {
     let hosts = Hosts::new();
-    stop(hosts.three());
+    stop(hosts.start_three());
     hosts.delete_data(3);
     let [_first, third] = [1, 3].map(|id| hosts.start(hosts.initial(id, 3)));
     await_rejection(&third, &JoinRejection::NoLeader);
@@ -92,21 +92,22 @@ fn wiped_member_reports_that_it_waits_for_a_leader() {
 #[test]
 fn empty_replica_takes_a_place_only_at_the_recorded_address() {
     let hosts = Hosts::new();
-    let [first, _second, third] = hosts.three();
+    let [first, _second, third] = hosts.start_three();
     stop([third]);
-    let elsewhere = hosts.start(hosts.on(4, 3).members(hosts.members(3)));
+    let elsewhere = hosts.start(hosts.builder_on(4, 3).members(hosts.members(3)));
     await_rejection(
         &elsewhere,
         &JoinRejection::OtherAddress(hosts.address(3).into()),
     );
-    outcome(first.change_members(MemberChange::new().set_address(3, hosts.address(4)))).unwrap();
+    wait(first.change_members(MemberChange::new().set_address(3, hosts.address(4)))).unwrap();
     await_healthy(&elsewhere);
 }
 
 #[test]
 fn wiped_member_rejoins_only_with_the_token_or_without_any() {
     let hosts = Hosts::new();
-    let [_first, _second, third] = hosts.three_with(|builder| with_token(builder, "production"));
+    let [_first, _second, third] =
+        hosts.start_three_with(|builder| with_token(builder, "production"));
     stop([third]);
     hosts.wipe(3);
     let third = hosts.start(hosts.initial(3, 3));
@@ -123,7 +124,7 @@ fn wiped_member_rejoins_only_with_the_token_or_without_any() {
 #[test]
 fn running_member_is_not_replaced() {
     let hosts = Hosts::new();
-    let [_first, second, third] = hosts.three();
+    let [_first, second, third] = hosts.start_three();
     stop([third]);
     let third = hosts.start(hosts.initial(3, 3).address(hosts.address(4)));
     // The reason must come from the leader, even if that is not the first member.
@@ -134,7 +135,7 @@ fn running_member_is_not_replaced() {
         ..timing()
     };
     until_some("the long timeout", || {
-        outcome(third.set_timing(long_election)).ok()
+        wait(third.set_timing(long_election)).ok()
     });
     let before = third.status().members;
     let empty = hosts.start(hosts.initial(3, 3).data_dir(hosts.data(5)));
@@ -145,7 +146,7 @@ fn running_member_is_not_replaced() {
 #[test]
 fn replaced_volume_that_returns_stops() {
     let hosts = Hosts::new();
-    let [first, second, third] = hosts.three();
+    let [first, second, third] = hosts.start_three();
     stop([third]);
     fs::rename(hosts.volume(3), hosts.volume(4)).unwrap();
     let third = hosts.start(hosts.initial(3, 3));
@@ -163,7 +164,7 @@ fn replaced_volume_that_returns_stops() {
 #[test]
 fn removed_member_does_not_add_itself_after_a_wipe() {
     let hosts = Hosts::new();
-    let [first, _second, third] = hosts.three();
+    let [first, _second, third] = hosts.start_three();
     stop([third]);
     remove(&first, 3);
     hosts.wipe(3);
@@ -174,7 +175,7 @@ fn removed_member_does_not_add_itself_after_a_wipe() {
 #[test]
 fn state_without_its_log_is_replaced_only_with_self_healing() {
     let hosts = Hosts::new();
-    let [first, _second, third] = hosts.three_stores(|builder| builder);
+    let [first, _second, third] = hosts.start_three_stores(|builder| builder);
     stop([third]);
     hosts.delete_log(3);
     let manual = hosts
@@ -183,7 +184,7 @@ fn state_without_its_log_is_replaced_only_with_self_healing() {
     let error = hosts.try_start_store(manual, Mode::PerCommand).unwrap_err();
     assert!(matches!(error, StartError::StateWithoutLog), "{error}");
 
-    assert_eq!(outcome(first.propose(1)), Ok(101));
+    assert_eq!(wait(first.propose(1)), Ok(101));
     let third = hosts.start_store(hosts.initial(3, 3));
     await_voters(&third);
     assert_eq!(total(&third), 101);
@@ -200,7 +201,7 @@ fn state_without_its_log_is_replaced_only_with_self_healing() {
 /// Runs a cluster of one on the first host, and returns after its store has a total of 1.
 fn run_alone(hosts: &Hosts) {
     let replica = hosts.start_store(hosts.initial(1, 1));
-    assert_eq!(outcome(replica.propose(1)), Ok(1));
+    assert_eq!(wait(replica.propose(1)), Ok(1));
     stop([replica]);
 }
 
@@ -209,8 +210,8 @@ fn state_of_another_cluster_cannot_join() {
     let hosts = Hosts::new();
     run_alone(&hosts);
     hosts.delete_log(1);
-    let second = hosts.start_store(hosts.on(2, 2).members([(2, hosts.address(2))]));
-    await_entry(&second);
+    let second = hosts.start_store(hosts.builder(2).members([(2, hosts.address(2))]));
+    await_joined(&second);
     let first = hosts.start_store(hosts.joining(1, 2));
     await_rejection(&first, &JoinRejection::OtherCluster);
     assert_eq!(second.status().members.len(), 1);

@@ -15,7 +15,7 @@ use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_rejection, await_status, await_stop,
     await_voters, commands, compact, make_leader, propose, read, remove, with_short_timeout,
 };
-use crate::common::{Journal, await_entry, outcome, stop, test_config};
+use crate::common::{Journal, await_joined, stop, test_config, wait};
 
 fn restart(hosts: &Hosts, id: u64) -> Replica<Journal> {
     hosts.start(hosts.initial(id, 3))
@@ -42,7 +42,7 @@ fn assert_is_not_repaired(hosts: &Hosts, host: u64, builder: Builder<Journal>) {
 #[test]
 fn corrupt_log_is_repaired_at_startup() {
     Hosts::on_each_transport(|hosts| {
-        let [first, second, third] = hosts.three();
+        let [first, second, third] = hosts.start_three();
         stop([third]);
         hosts.corrupt_log(3);
         let third = restart(hosts, 3);
@@ -62,7 +62,7 @@ fn corrupt_log_is_repaired_at_startup() {
 fn first_proposal_of_a_corrupt_member_succeeds() {
     for needs_snapshot in [false, true] {
         let hosts = Hosts::new();
-        let replicas = hosts.three();
+        let replicas = hosts.start_three();
         if needs_snapshot {
             replicas[1..].iter().for_each(compact);
         }
@@ -71,7 +71,7 @@ fn first_proposal_of_a_corrupt_member_succeeds() {
         hosts.corrupt_log(1);
 
         let [first, _second, _third] = [1, 2, 3].map(|id| restart(&hosts, id));
-        assert_eq!(outcome(first.propose("next".into())), Ok(count + 1));
+        assert_eq!(wait(first.propose("next".into())), Ok(count + 1));
         assert_eq!(read(&first, |journal| journal.restored > 0), needs_snapshot);
     }
 }
@@ -79,7 +79,7 @@ fn first_proposal_of_a_corrupt_member_succeeds() {
 #[test]
 fn corrupt_data_is_kept_while_cluster_needs_it() {
     let hosts = Hosts::new();
-    let [_first, second, third] = hosts.three();
+    let [_first, second, third] = hosts.start_three();
     stop([second, third]);
     hosts.corrupt_log(3);
     let third = restart(&hosts, 3);
@@ -92,7 +92,7 @@ fn corrupt_data_is_kept_while_cluster_needs_it() {
 #[test]
 fn member_with_corrupt_snapshots_keeps_its_data_until_a_majority_returns() {
     let hosts = Hosts::new();
-    let [first, second, third] = hosts.three();
+    let [first, second, third] = hosts.start_three();
     compact(&third);
     stop([first]);
     propose(&third, "only 2 and 3 have this");
@@ -122,7 +122,7 @@ fn member_with_corrupt_snapshots_keeps_its_data_until_a_majority_returns() {
 #[test]
 fn two_corrupt_members_keep_their_data() {
     let hosts = Hosts::new();
-    stop_and_corrupt_states(&hosts, hosts.three(), &[2, 3]);
+    stop_and_corrupt_states(&hosts, hosts.start_three(), &[2, 3]);
     let [_first, second, third] = [1, 2, 3].map(|id| restart(&hosts, id));
     // Each reports the reply of only one peer.
     await_rejection(&second, &JoinRejection::Repairing);
@@ -136,7 +136,7 @@ fn two_corrupt_members_keep_their_data() {
 #[test]
 fn corruption_on_all_members_erases_nothing() {
     let hosts = Hosts::new();
-    stop(hosts.three());
+    stop(hosts.start_three());
     (1..=3).for_each(|host| hosts.corrupt_log(host));
     let replicas = [1, 2, 3].map(|id| restart(&hosts, id));
     for replica in &replicas {
@@ -157,12 +157,12 @@ fn corruption_on_all_members_erases_nothing() {
 #[test]
 fn last_copy_is_not_discarded_for_second_cluster() {
     let hosts = Hosts::new();
-    stop(hosts.three());
+    stop(hosts.start_three());
     let [first, _second] = [1, 2].map(|id| {
         hosts.wipe(id);
         hosts.start(hosts.initial(id, 2))
     });
-    outcome(first.change_members(MemberChange::new().add_learner(3, hosts.address(3)))).unwrap();
+    wait(first.change_members(MemberChange::new().add_learner(3, hosts.address(3)))).unwrap();
     hosts.corrupt_log(3);
     await_rejection(&restart(&hosts, 3), &JoinRejection::OtherCluster);
     hosts.assert_data_is_kept(3);
@@ -172,7 +172,7 @@ fn last_copy_is_not_discarded_for_second_cluster() {
 #[test]
 fn recovered_directory_is_not_repaired_by_its_former_cluster() {
     let hosts = Hosts::new();
-    let [_first, _second, third] = hosts.three();
+    let [_first, _second, third] = hosts.start_three();
     stop([third]);
     recover_cluster(hosts.data(3), &Recovery::accept_data_loss()).unwrap();
     hosts.corrupt_log(3);
@@ -182,7 +182,7 @@ fn recovered_directory_is_not_repaired_by_its_former_cluster() {
 #[test]
 fn volume_of_another_member_is_not_repaired() {
     let hosts = Hosts::new();
-    stop(hosts.three());
+    stop(hosts.start_three());
     hosts.corrupt_log(3);
     assert_is_not_repaired(&hosts, 3, hosts.initial(2, 3).data_dir(hosts.data(3)));
 }
@@ -195,7 +195,7 @@ fn repairs_have_a_daily_limit() {
             .initial(3, 3)
             .config(test_config(|config| config.repairs_per_day = 1))
     };
-    let [_first, _second, third] = hosts.three();
+    let [_first, _second, third] = hosts.start_three();
     stop([third]);
     hosts.corrupt_log(3);
     let third = hosts.start(limited());
@@ -208,7 +208,7 @@ fn repairs_have_a_daily_limit() {
 #[test]
 fn repeated_repair_backs_off() {
     let hosts = Hosts::new();
-    let replicas = hosts.three();
+    let replicas = hosts.start_three();
     let now = replicas[2]
         .status()
         .time
@@ -233,12 +233,12 @@ fn repeated_repair_backs_off() {
 #[test]
 fn replica_with_an_unreadable_log_serves_until_the_others_form_a_majority() {
     let hosts = Hosts::new();
-    let [first, second, third] = hosts.three();
+    let [first, second, third] = hosts.start_three();
     await_status(&first, |status| status.others_form_majority);
     stop([third]);
     await_status(&first, |status| !status.others_form_majority);
     hosts.corrupt_log(1);
-    let exported = outcome(first.export_entries(1, usize::MAX));
+    let exported = wait(first.export_entries(1, usize::MAX));
     assert!(
         matches!(&exported, Err(ReadError::Failed(text)) if text.contains("cannot read the log")),
         "{exported:?}"
@@ -260,7 +260,7 @@ fn replica_with_an_unreadable_log_serves_until_the_others_form_a_majority() {
 #[test]
 fn leader_with_an_unreadable_snapshot_is_repaired_after_its_follower() {
     let hosts = Hosts::new();
-    let [first, second, third] = hosts.three();
+    let [first, second, third] = hosts.start_three();
     compact(&first);
     hosts.corrupt_snapshots(1);
     make_leader(&first);
@@ -282,8 +282,8 @@ fn leader_with_an_unreadable_snapshot_is_repaired_after_its_follower() {
 #[test]
 fn repair_leaves_no_state_from_older_snapshot() {
     let hosts = Hosts::new();
-    let [first, _second, third] = hosts.three();
-    outcome(third.take_snapshot()).unwrap();
+    let [first, _second, third] = hosts.start_three();
+    wait(third.take_snapshot()).unwrap();
     let oldest = hosts.snapshots(3).remove(0);
     let bytes = fs::read(&oldest).unwrap();
     (0..3).for_each(|_| compact(&third));
@@ -306,7 +306,7 @@ fn snapshots_are_moved_aside_before_segments() {
     let hosts = Hosts::new();
     let replica = hosts.start(hosts.initial(1, 1));
     propose(&replica, FIRST);
-    outcome(replica.take_snapshot()).unwrap();
+    wait(replica.take_snapshot()).unwrap();
     stop([replica]);
     let names = Repairer::new(hosts.data(1)).inspect().unwrap().names;
     let snapshots = names
@@ -322,11 +322,11 @@ fn snapshots_are_moved_aside_before_segments() {
 #[test]
 fn replica_that_waits_at_startup_times_out_requests_and_can_be_stopped() {
     let hosts = Hosts::new();
-    let replicas = hosts.three();
+    let replicas = hosts.start_three();
     let before = replicas[2].status();
     stop_and_corrupt_states(&hosts, replicas, &[3]);
     let third = hosts.start(with_short_timeout(hosts.initial(3, 3)));
-    await_entry(&third);
+    await_joined(&third);
     let status = third.status();
     assert_eq!(
         (status.stopped, status.cluster_id),
@@ -337,19 +337,16 @@ fn replica_that_waits_at_startup_times_out_requests_and_can_be_stopped() {
     assert!(status.repair.unwrap().waiting.unwrap().contains(reason));
     hosts.await_report(3, reason);
     assert_eq!(
-        outcome(third.propose("x".into())),
+        wait(third.propose("x".into())),
         Err(Unavailable::Repairing.into())
     );
+    assert_eq!(wait(third.read(|_| ())), Err(Unavailable::Repairing.into()));
     assert_eq!(
-        outcome(third.read(|_| ())),
-        Err(Unavailable::Repairing.into())
-    );
-    assert_eq!(
-        outcome(third.read_stale(|_| ())),
+        wait(third.read_stale(|_| ())),
         Err(Unavailable::Repairing.into())
     );
 
-    let stopped = outcome(third.stop());
+    let stopped = wait(third.stop());
     assert!(
         matches!(stopped, Err(StopReason::CorruptState(_))),
         "{stopped:?}"
@@ -361,7 +358,7 @@ fn replica_that_waits_at_startup_times_out_requests_and_can_be_stopped() {
 #[test]
 fn repair_finds_members_that_joined_while_the_replica_was_down() {
     let hosts = Hosts::new();
-    let [first, second, third] = hosts.three();
+    let [first, second, third] = hosts.start_three();
     stop([third]);
     hosts.corrupt_log(3);
     let [fourth, _fifth] = [4, 5].map(|id| {
@@ -380,7 +377,7 @@ fn repair_finds_members_that_joined_while_the_replica_was_down() {
 #[test]
 fn waiting_member_stops_if_it_was_removed() {
     let hosts = Hosts::new();
-    let [first, second, third] = hosts.three();
+    let [first, second, third] = hosts.start_three();
     stop([third]);
     hosts.corrupt_log(3);
     remove(&first, 3);

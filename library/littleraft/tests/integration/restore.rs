@@ -10,7 +10,7 @@ use littleraft_tools::restore::{Restoration, restore_cluster};
 
 use crate::common::hosts::{Hosts, await_joining, await_rejection, await_voters, with_token};
 use crate::common::store::{Mode, Store, total};
-use crate::common::{outcome, stop};
+use crate::common::{stop, wait};
 
 const TOKEN: &str = "ours";
 /// The total in the backup, plus the first command.
@@ -43,25 +43,25 @@ fn restored_state_reaches_initial_and_new_members() {
     let [first, second] = [1, 2].map(|id| start(&hosts, id));
     await_joining(&first, &JoinError::IncompleteRestore(vec![3.into()]));
     let replicas = [first, second, start(&hosts, 3)];
-    assert_eq!(outcome(replicas[0].propose(1)), Ok(RESTORED + 1));
+    assert_eq!(wait(replicas[0].propose(1)), Ok(RESTORED + 1));
     assert_eq!(replicas.each_ref().map(total), [RESTORED + 1; 3]);
     assert_eq!(replicas[2].status().cluster_id, clusters[0]);
 
     // The log starts after the restored state, so a new member must receive a snapshot.
     let fourth = hosts.start_store(with_token(hosts.idle(4), TOKEN));
-    outcome(replicas[0].change_members(MemberChange::new().add(4, hosts.address(4)))).unwrap();
+    wait(replicas[0].change_members(MemberChange::new().add(4, hosts.address(4)))).unwrap();
     assert_eq!(total(&fourth), RESTORED + 1);
 
     stop(replicas.into_iter().chain([fourth]));
     let replicas = [1, 2, 3].map(|id| start(&hosts, id));
-    assert_eq!(outcome(replicas[1].propose(1)), Ok(RESTORED + 2));
+    assert_eq!(wait(replicas[1].propose(1)), Ok(RESTORED + 2));
 }
 
 /// The hosts still have the member files of the lost cluster.
 #[test]
 fn restored_founder_sends_the_backup_to_empty_members() {
     let hosts = Hosts::new();
-    stop(hosts.three_stores(|builder| with_token(builder, TOKEN)));
+    stop(hosts.start_three_stores(|builder| with_token(builder, TOKEN)));
     (1..=3).for_each(|host| hosts.delete_data(host));
     let [second, third] = [2, 3].map(|id| start(&hosts, id));
     let former = JoinError::FormerMembers(vec![1.into()], hosts.member_file(2));
@@ -121,7 +121,7 @@ fn wiped_founder_rejoins_a_restored_cluster() {
 fn restored_state_does_not_start_with_the_log_of_another_cluster() {
     let hosts = Hosts::new();
     let first = hosts.start_store(hosts.initial(1, 1));
-    assert_eq!(outcome(first.propose(1)), Ok(1));
+    assert_eq!(wait(first.propose(1)), Ok(1));
     stop([first]);
     restore(&hosts, 2, 2, "backup");
     copy_dir(&hosts.state(2), &hosts.state(1));

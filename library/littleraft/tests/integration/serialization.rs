@@ -12,7 +12,7 @@ use littleraft::{Builder, Context, Replica, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::common::{VirtualTime, outcome, stop, test_builder, test_config, timing, until_some};
+use crate::common::{VirtualTime, stop, test_builder, test_config, timing, until_some, wait};
 
 fn builder<M: StateMachine>(disk: &MemoryDisk) -> Builder<M> {
     let builder = test_builder(1).members([(1, "")]).timing(timing());
@@ -47,12 +47,12 @@ fn undecodable_command_is_rejected() {
     let replica = builder(&MemoryDisk::new())
         .start(|| List(Vec::new()))
         .unwrap();
-    match outcome(replica.propose(Post::default())) {
+    match wait(replica.propose(Post::default())) {
         Err(ProposeError::Invalid(cause)) => assert!(cause.contains("tags"), "{cause}"),
         other => panic!("{other:?}"),
     }
     let tags = vec!["raft".into()];
-    assert_eq!(outcome(replica.propose(Post { tags })), Ok(1));
+    assert_eq!(wait(replica.propose(Post { tags })), Ok(1));
 }
 
 #[test]
@@ -68,11 +68,11 @@ fn tagged_enum_with_an_address_survives_log_and_snapshot() {
     };
     let disk = MemoryDisk::new();
     let replica = builder(&disk).start(|| List(Vec::new())).unwrap();
-    outcome(replica.propose(up.clone())).unwrap();
-    outcome(replica.take_snapshot()).unwrap();
+    wait(replica.propose(up.clone())).unwrap();
+    wait(replica.take_snapshot()).unwrap();
     stop([replica]);
     let replica = builder(&disk).start(|| List(Vec::new())).unwrap();
-    assert_eq!(outcome(replica.read(|list| list.0.clone())), Ok(vec![up]));
+    assert_eq!(wait(replica.read(|list| list.0.clone())), Ok(vec![up]));
 }
 
 /// A way in which snapshots fail.
@@ -146,17 +146,17 @@ fn failed_snapshot_keeps_the_log() {
             builder.start(Fragile::<true>::default).unwrap()
         };
         let replica = start();
-        assert_eq!(outcome(replica.propose(Some(defect))), Ok(1));
-        match outcome(replica.take_snapshot()) {
+        assert_eq!(wait(replica.propose(Some(defect))), Ok(1));
+        match wait(replica.take_snapshot()) {
             Err(ReadError::Failed(cause)) => assert!(cause.contains(expected), "{cause}"),
             other => panic!("{defect:?}: {other:?}"),
         }
-        assert_eq!(outcome(replica.propose(Some(defect))), Ok(2));
-        assert_eq!(outcome(replica.stop()), Ok(()));
+        assert_eq!(wait(replica.propose(Some(defect))), Ok(2));
+        assert_eq!(wait(replica.stop()), Ok(()));
 
         let replica = start();
-        assert_eq!(outcome(replica.propose(None)), Ok(3));
-        outcome(replica.take_snapshot()).unwrap();
+        assert_eq!(wait(replica.propose(None)), Ok(3));
+        wait(replica.take_snapshot()).unwrap();
     }
 }
 
@@ -179,13 +179,13 @@ fn failed_automatic_snapshot_is_reported() {
     for (defect, expected) in DEFECTS {
         let disk = MemoryDisk::new();
         let (replica, warnings) = snapshotting(&disk);
-        assert_eq!(outcome(replica.propose(Some(defect))), Ok(1));
+        assert_eq!(wait(replica.propose(Some(defect))), Ok(1));
         until_some(expected, || {
             warnings.try_iter().find(|text| text.contains(expected))
         });
-        assert_eq!(outcome(replica.propose(Some(defect))), Ok(2));
-        assert_eq!(outcome(replica.stop()), Ok(()));
-        assert_eq!(outcome(snapshotting(&disk).0.propose(None)), Ok(3));
+        assert_eq!(wait(replica.propose(Some(defect))), Ok(2));
+        assert_eq!(wait(replica.stop()), Ok(()));
+        assert_eq!(wait(snapshotting(&disk).0.propose(None)), Ok(3));
     }
 }
 
@@ -196,8 +196,8 @@ fn opting_out_skips_only_the_decoding() {
         .start(Fragile::<false>::default)
         .unwrap();
     for (defect, _) in DEFECTS {
-        outcome(replica.propose(Some(defect))).unwrap();
-        let is_taken = outcome(replica.take_snapshot()).is_ok();
+        wait(replica.propose(Some(defect))).unwrap();
+        let is_taken = wait(replica.take_snapshot()).is_ok();
         assert_eq!(is_taken, defect == Defect::Undecodable, "{defect:?}");
     }
 }
@@ -220,19 +220,19 @@ fn unserializable_response_fails_only_the_retry() {
     }
 
     let replica = builder(&MemoryDisk::new()).start(Counter::default).unwrap();
-    let mut session = outcome(replica.register_session()).unwrap();
+    let mut session = wait(replica.register_session()).unwrap();
     for is_encodable in [false, true] {
         let options = ProposeOptions::new().request_id(session.next_request_id());
-        let first = outcome(replica.propose_with(is_encodable, options)).unwrap();
+        let first = wait(replica.propose_with(is_encodable, options)).unwrap();
         assert_eq!(first.response, Some(is_encodable.then(Post::default)));
-        outcome(replica.take_snapshot()).unwrap();
-        let retry = outcome(replica.propose_with(is_encodable, options));
+        wait(replica.take_snapshot()).unwrap();
+        let retry = wait(replica.propose_with(is_encodable, options));
         assert!(
             matches!(retry, Err(ProposeError::ResponseDiscarded { .. })),
             "{retry:?}"
         );
     }
-    assert_eq!(outcome(replica.read(|counter| counter.0)), Ok(2));
+    assert_eq!(wait(replica.read(|counter| counter.0)), Ok(2));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use littleraft::{Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::{
-    Journal, Journals, VirtualTime, outcome, prepared, read_commands, response, stop, test_builder,
+    Journal, Journals, VirtualTime, prepared, read_commands, response, stop, test_builder, wait,
 };
 
 fn with_id(request_id: RequestId) -> ProposeOptions {
@@ -18,7 +18,7 @@ fn with_id(request_id: RequestId) -> ProposeOptions {
 }
 
 fn session(replica: &Replica<Journal>) -> Session {
-    outcome(replica.register_session()).expect("session should be registered")
+    wait(replica.register_session()).expect("session should be registered")
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn durable_state_machine_persists_sessions() {
             .expect("replica should start")
     };
     let replica = start();
-    let mut session = outcome(replica.register_session()).expect("session should be registered");
+    let mut session = wait(replica.register_session()).expect("session should be registered");
     let request_id = session.next_request_id();
     assert_eq!(
         response(replica.propose_with("+1".into(), with_id(request_id))),
@@ -80,7 +80,7 @@ fn durable_state_machine_persists_sessions() {
         response(replica.propose_with("+1".into(), with_id(request_id))),
         Ok(1)
     );
-    assert_eq!(outcome(replica.propose("+1".into())), Ok(2));
+    assert_eq!(wait(replica.propose("+1".into())), Ok(2));
 }
 
 /// A state machine that does not store its responses.
@@ -114,7 +114,7 @@ fn sessions_require_a_response_encoding() {
         .disk(MemoryDisk::new())
         .start(|| WithoutResponses)
         .expect("replica should start");
-    let rejected = outcome(replica.register_session());
+    let rejected = wait(replica.register_session());
     assert!(
         matches!(&rejected, Err(ProposeError::Invalid(text)) if text.contains("RESPONSE_ENCODING"))
     );
@@ -127,5 +127,5 @@ fn sessions_require_a_response_encoding() {
     assert!(
         matches!(&rejected, Err(ProposeError::Invalid(text)) if text.contains("RESPONSE_ENCODING"))
     );
-    outcome(replica.propose("x".into())).expect("proposal should succeed");
+    wait(replica.propose("x".into())).expect("proposal should succeed");
 }

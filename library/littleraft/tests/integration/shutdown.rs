@@ -11,9 +11,7 @@ use littleraft::transport::{Cluster, Inbox, MemoryCluster, Message};
 use littleraft_test_support::Watchdog;
 use tempfile::TempDir;
 
-use crate::common::{
-    Journal, Journals, await_entry, outcome, stop, test_builder, until, until_some,
-};
+use crate::common::{Journal, Journals, await_joined, stop, test_builder, until, until_some, wait};
 
 /// A stopping replica still serves pending reads, and a read closure may call `stop` again.
 #[test]
@@ -24,7 +22,7 @@ fn read_can_stop_replica_that_is_already_stopping() {
     let (resume, may_resume) = channel();
     let reader = cluster.at(1).clone();
     let first = thread::spawn(move || {
-        outcome(reader.read_stale(move |_| {
+        wait(reader.read_stale(move |_| {
             begin.send(()).expect("channel should be open");
             may_resume.recv().expect("channel should be open");
         }))
@@ -36,9 +34,9 @@ fn read_can_stop_replica_that_is_already_stopping() {
     let stopping = replica.stop();
     until_some("the replica stops", || cluster.at(1).status().stopped);
     resume.send(()).expect("channel should be open");
-    assert_eq!(outcome(stopping), Ok(()));
+    assert_eq!(wait(stopping), Ok(()));
     assert!(first.join().expect("thread should not panic").is_ok());
-    assert!(outcome(second).is_ok());
+    assert!(wait(second).is_ok());
 }
 
 /// Blocking in `drop` would stall a single-threaded async runtime.
@@ -47,22 +45,22 @@ fn dropping_last_handle_does_not_block() {
     let mut cluster = Journals::on_threads(1);
     cluster.kill(1);
     let machine = Journal::default();
-    let stuck = machine.stuck.clone();
-    let is_stuck = machine.is_stuck.clone();
-    stuck.store(true, Ordering::SeqCst);
+    let should_block = machine.should_block.clone();
+    let is_blocked = machine.is_blocked.clone();
+    should_block.store(true, Ordering::SeqCst);
     cluster.start_with(1, machine, |builder| builder);
     drop(cluster.at(1).propose("stuck".into()));
     until("the state machine is blocked", || {
-        is_stuck.load(Ordering::SeqCst)
+        is_blocked.load(Ordering::SeqCst)
     });
     let stopping = cluster.at(1).stop();
     drop(cluster.replicas[0].take());
     assert!(!stopping.is_ready(), "the command should still be running");
 
-    stuck.store(false, Ordering::SeqCst);
-    assert_eq!(outcome(stopping), Ok(()));
+    should_block.store(false, Ordering::SeqCst);
+    assert_eq!(wait(stopping), Ok(()));
     cluster.start(1);
-    assert_eq!(outcome(cluster.at(1).propose("on".into())), Ok(2));
+    assert_eq!(wait(cluster.at(1).propose("on".into())), Ok(2));
 }
 
 struct Unstartable;
@@ -101,8 +99,8 @@ fn failed_second_start_leaves_the_running_replica_connected() {
             .start(Journal::default)
     };
     let replicas = [1, 2].map(|id| start(id).expect("replica should start"));
-    replicas.iter().for_each(await_entry);
+    replicas.iter().for_each(await_joined);
     start(1).expect_err("directory should be locked");
-    until_some("a commit", || outcome(replicas[0].propose("x".into())).ok());
+    until_some("a commit", || wait(replicas[0].propose("x".into())).ok());
     stop(replicas);
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::hosts::{FIRST, Hosts, commands, propose, read};
-use crate::common::{Journal, outcome, overwrite, stop, until_some};
+use crate::common::{Journal, overwrite, stop, until_some, wait};
 
 const MIB: u64 = 1 << 20;
 const VALUE_BYTES: u64 = MIB / 4;
@@ -38,9 +38,7 @@ fn start_values(hosts: &Hosts, disk: &FaultyDisk) -> Replica<Values> {
 }
 
 fn put(replica: &Replica<Values>, key: u64) {
-    until_some("disk space", || {
-        outcome(replica.propose((key, value()))).ok()
-    });
+    until_some("disk space", || wait(replica.propose((key, value()))).ok());
 }
 
 fn journal_on(hosts: &Hosts, disk: &FaultyDisk) -> Builder<Journal> {
@@ -52,7 +50,7 @@ fn with_two_snapshots(hosts: &Hosts) -> (Replica<Journal>, FaultyDisk) {
     let replica = hosts.start(journal_on(hosts, &disk));
     for command in [FIRST, "second"] {
         propose(&replica, command);
-        outcome(replica.take_snapshot()).unwrap();
+        wait(replica.take_snapshot()).unwrap();
     }
     assert_eq!(hosts.snapshots(1).len(), 2);
     (replica, disk)
@@ -82,7 +80,7 @@ fn writes_during_a_slow_snapshot_leave_room_for_it() {
     let options = ProposeOptions::new().timeout(Duration::from_secs(1));
     let mut keys = (0..16).cycle();
     until_some("the log is full", || {
-        let result = outcome(replica.propose_with((keys.next()?, value()), options));
+        let result = wait(replica.propose_with((keys.next()?, value()), options));
         (result.err()? == Unavailable::DiskFull.into()).then_some(())
     });
     drop(stall);
@@ -95,10 +93,10 @@ fn write_that_finds_the_disk_full_frees_space() {
     let disk = FaultyDisk::limited(hosts.data(1), 100 * MIB);
     let replica = start_values(&hosts, &disk);
     (0..40).for_each(|_| put(&replica, 0));
-    outcome(replica.take_snapshot()).unwrap();
+    wait(replica.take_snapshot()).unwrap();
     disk.fill();
     // The command exceeds the preallocated segments, so nothing is applied before it.
-    outcome(replica.propose((0, value().repeat(12)))).unwrap();
+    wait(replica.propose((0, value().repeat(12)))).unwrap();
 }
 
 #[test]
@@ -116,11 +114,7 @@ fn durable_state_is_synced_before_its_log_fills_the_disk() {
         )
     };
     let replica = start();
-    let write = || {
-        until_some("disk space", || {
-            outcome(replica.propose(value().into())).ok()
-        })
-    };
+    let write = || until_some("disk space", || wait(replica.propose(value().into())).ok());
     let count = (0..200).fold(0, |_, _| write());
     stop([replica]);
     assert_eq!(read(&start(), |counter| counter.count), count);

@@ -12,7 +12,7 @@ use littleraft_test_support::Watchdog;
 
 use crate::common::hosts::await_status;
 use crate::common::log::is_compacted;
-use crate::common::{outcome, prepared, stop, test_builder, test_config, until};
+use crate::common::{prepared, stop, test_builder, test_config, until, wait};
 
 /// A state machine that counts commands. Its snapshots are written only when the test allows it.
 #[derive(Clone, Default)]
@@ -84,13 +84,13 @@ fn commands_are_applied_while_snapshot_is_written() {
     let replica = builder
         .start(prepared(machine.clone()))
         .expect("replica should start");
-    let propose = |count| assert_eq!(outcome(replica.propose("+1".into())), Ok(count));
+    let propose = |count| assert_eq!(wait(replica.propose("+1".into())), Ok(count));
     (1..=10).for_each(propose);
     until("a snapshot is being written", || {
         machine.is_writing.load(Ordering::SeqCst)
     });
     (11..=100).for_each(propose);
-    assert_eq!(outcome(replica.read(|counter| counter.count)), Ok(100));
+    assert_eq!(wait(replica.read(|counter| counter.count)), Ok(100));
     assert_eq!(
         machine.snapshots.load(Ordering::SeqCst),
         1,
@@ -104,7 +104,7 @@ fn commands_are_applied_while_snapshot_is_written() {
     stop([replica]);
     let replica = alone(&disk).start(Counter::default);
     let replica = replica.expect("replica should start");
-    assert_eq!(outcome(replica.propose("+1".into())), Ok(101));
+    assert_eq!(wait(replica.propose("+1".into())), Ok(101));
 }
 
 #[test]
@@ -119,9 +119,9 @@ fn snapshot_is_triggered_by_log_size() {
         .start(prepared(machine.clone()))
         .expect("replica should start");
     for count in 1..=10 {
-        assert_eq!(outcome(replica.propose(vec![0; 10_000].into())), Ok(count));
+        assert_eq!(wait(replica.propose(vec![0; 10_000].into())), Ok(count));
         // If the command triggers a snapshot, the snapshot is taken before this read is served.
-        assert_eq!(outcome(replica.read(|counter| counter.count)), Ok(count));
+        assert_eq!(wait(replica.read(|counter| counter.count)), Ok(count));
         let taken = machine.snapshots.load(Ordering::SeqCst);
         assert_eq!(taken, count / 10, "after {count} commands of 10,000 bytes");
     }
@@ -138,9 +138,9 @@ fn snapshots_resume_after_a_failure() {
     let replica = alone(&MemoryDisk::new())
         .start(prepared(counter))
         .expect("replica should start");
-    assert_eq!(outcome(replica.propose(Bytes::new())), Ok(1));
-    outcome(replica.take_snapshot()).expect_err("first snapshot should fail");
+    assert_eq!(wait(replica.propose(Bytes::new())), Ok(1));
+    wait(replica.take_snapshot()).expect_err("first snapshot should fail");
     await_status(&replica, |status| status.snapshot_error.is_some());
-    outcome(replica.take_snapshot()).expect("second snapshot should succeed");
+    wait(replica.take_snapshot()).expect("second snapshot should succeed");
     await_status(&replica, |status| status.snapshot_error.is_none());
 }

@@ -10,12 +10,12 @@ use littleraft::membership::MemberChange;
 use crate::common::hosts::{
     FIRST, Hosts, await_healthy, await_joining, await_stop, await_voters, commands, remove,
 };
-use crate::common::{Journal, outcome, stop, until_some};
+use crate::common::{Journal, stop, until_some, wait};
 
 /// Grows a cluster from one member to three, and stops it.
 fn grow_and_stop(hosts: &Hosts) {
     let first = hosts.start(hosts.initial(1, 1));
-    assert_eq!(outcome(first.propose(FIRST.into())), Ok(1));
+    assert_eq!(wait(first.propose(FIRST.into())), Ok(1));
     let others = start_others(hosts);
     // The second round includes any member that was added during the first one.
     for _ in 0..2 {
@@ -55,11 +55,11 @@ fn wiped_first_member_stops_its_duplicate_cluster() {
     grow_and_stop(&hosts);
     hosts.wipe(1);
     let duplicate = hosts.start(hosts.initial(1, 1));
-    assert_eq!(outcome(duplicate.propose("duplicate".into())), Ok(1));
+    assert_eq!(wait(duplicate.propose("duplicate".into())), Ok(1));
 
     let [second, _third] = start_others(&hosts);
     await_stop(&duplicate);
-    let stopped = outcome(duplicate.stop());
+    let stopped = wait(duplicate.stop());
     assert!(
         matches!(stopped, Err(StopReason::ClusterConflict { .. })),
         "{stopped:?}"
@@ -107,7 +107,7 @@ fn wiped_first_member_waits_for_pings_and_rejoins() {
     hosts.wipe(1);
     let _others = start_others(&hosts);
     let first = hosts.start(hosts.initial(1, 1));
-    assert_eq!(outcome(first.propose("next".into())), Ok(2));
+    assert_eq!(wait(first.propose("next".into())), Ok(2));
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn duplicate_stops_if_its_first_member_is_added_again() {
     let [second, _third] = start_others(&hosts);
     remove(&second, 1);
     let change = MemberChange::new().add(1, hosts.address(1));
-    outcome(second.change_members(change.no_wait_for_promotion())).unwrap();
+    wait(second.change_members(change.no_wait_for_promotion())).unwrap();
     // At its plain name, it bootstraps without waiting for a ping.
     let duplicate = hosts.start(hosts.initial(1, 1));
     let reason = await_stop(&duplicate);

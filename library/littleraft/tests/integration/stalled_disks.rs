@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use crate::common::hosts::{await_status, commands};
 use crate::common::{
-    Journal, Journals, assert_proposal_times_out, outcome, prepared, test_builder, until,
+    Journal, Journals, assert_proposal_times_out, prepared, test_builder, until, wait,
 };
 
 /// Returns a cluster of three and the gates of its disks, starting with the leader's.
@@ -39,7 +39,7 @@ fn follower_acknowledges_only_after_writing() {
     assert_proposal_times_out(leader);
     assert!(!write.is_ready(), "only the leader has the entry on disk");
     drop(stalls);
-    assert_eq!(outcome(write), Ok(1));
+    assert_eq!(wait(write), Ok(1));
 }
 
 #[test]
@@ -48,12 +48,12 @@ fn leader_query_sees_acknowledged_writes() {
     let follower = cluster.at(cluster.follower());
     // The followers form a majority, but the leader applies only entries that it has written.
     let stall = gates[0].lock();
-    assert_eq!(outcome(follower.propose("write".into())), Ok(1));
+    assert_eq!(wait(follower.propose("write".into())), Ok(1));
     let answer = follower.query_leader("count");
     // The leader confirms the query no later than this read.
     assert_eq!(commands(follower), ["write"]);
     drop(stall);
-    assert_eq!(outcome(answer), Ok("1".into()));
+    assert_eq!(wait(answer), Ok("1".into()));
 }
 
 #[test]
@@ -61,11 +61,11 @@ fn slow_batches_are_applied_in_order() {
     let journal = Journal {
         // This exceeds the time after which the apply thread interrupts a batch.
         slow: Duration::from_millis(120),
-        stuck: Arc::new(true.into()),
+        should_block: Arc::new(true.into()),
         ..Journal::default()
     };
-    let stuck = journal.stuck.clone();
-    let is_stuck = journal.is_stuck.clone();
+    let should_block = journal.should_block.clone();
+    let is_blocked = journal.is_blocked.clone();
     let disk = FaultyDisk::in_memory();
     let gate = disk.gate_appends();
     let replica = test_builder(1)
@@ -76,7 +76,7 @@ fn slow_batches_are_applied_in_order() {
         .expect("replica should start");
     let mut writes = vec![replica.propose("stuck".into())];
     until("the state machine blocks", || {
-        is_stuck.load(Ordering::SeqCst)
+        is_blocked.load(Ordering::SeqCst)
     });
 
     // Queue several batches. Commands that arrive during a stall are committed together.
@@ -89,8 +89,8 @@ fn slow_batches_are_applied_in_order() {
         drop(stall);
         await_status(&replica, |status| status.committed >= last + 3);
     }
-    stuck.store(false, Ordering::SeqCst);
+    should_block.store(false, Ordering::SeqCst);
     for (count, write) in (1..).zip(writes) {
-        assert_eq!(outcome(write), Ok(count));
+        assert_eq!(wait(write), Ok(count));
     }
 }

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use crate::common::hosts::{Hosts, await_stop, await_voters};
 use crate::common::store::{CRASH, FATAL, Mode, Store, total};
-use crate::common::{outcome, reduce_voters, response, stop, test_config, until, until_some};
+use crate::common::{reduce_voters, response, stop, test_config, until, until_some, wait};
 
 #[test]
 fn command_that_the_store_has_committed_is_not_applied_again() {
@@ -18,9 +18,9 @@ fn command_that_the_store_has_committed_is_not_applied_again() {
     let replica = hosts
         .try_start_store(hosts.initial(1, 1), Mode::PerCommand)
         .unwrap();
-    let mut session = outcome(replica.register_session()).unwrap();
+    let mut session = wait(replica.register_session()).unwrap();
     let options = ProposeOptions::new().request_id(session.next_request_id());
-    assert!(outcome(replica.propose_with(CRASH, options)).is_err());
+    assert!(wait(replica.propose_with(CRASH, options)).is_err());
     stop([replica]);
 
     let replica = hosts
@@ -39,8 +39,8 @@ fn undeclared_index_is_rejected() {
     let replica = hosts
         .try_start_store(hosts.initial(1, 1), Mode::Undeclared)
         .unwrap();
-    assert_eq!(outcome(replica.propose(1)), Ok(1));
-    assert!(outcome(replica.propose(CRASH)).is_err());
+    assert_eq!(wait(replica.propose(1)), Ok(1));
+    assert!(wait(replica.propose(CRASH)).is_err());
     stop([replica]);
     let error = hosts
         .try_start_store(hosts.initial(1, 1), Mode::Undeclared)
@@ -67,8 +67,8 @@ fn store_is_synced_so_that_the_log_can_be_compacted() {
         .config(test_config(|config| config.retained_entries = Some(10)));
     let replica = hosts.try_start_store(builder, Mode::Buffered).unwrap();
     until_some("a compaction", || {
-        outcome(replica.propose(1)).unwrap();
-        outcome(replica.export_entries(1, 1)).err()
+        wait(replica.propose(1)).unwrap();
+        wait(replica.export_entries(1, 1)).err()
     });
 }
 
@@ -82,7 +82,7 @@ fn store_that_never_syncs_is_reported() {
         let proposals = Vec::from_iter((0..10_000).map(|_| replica.propose(1)));
         proposals
             .into_iter()
-            .for_each(|pending| drop(outcome(pending)));
+            .for_each(|pending| drop(wait(pending)));
         replica.status().snapshot_error
     });
     assert!(error.contains("DurableStateMachine::sync"), "{error}");
@@ -91,8 +91,8 @@ fn store_that_never_syncs_is_reported() {
 #[test]
 fn stored_commands_are_committed_and_visible_without_a_leader() {
     let hosts = Hosts::new();
-    let [first, second, third] = hosts.three_stores(|builder| builder);
-    let index = outcome(second.propose_with(1, ProposeOptions::new()))
+    let [first, second, third] = hosts.start_three_stores(|builder| builder);
+    let index = wait(second.propose_with(1, ProposeOptions::new()))
         .unwrap()
         .index;
     assert_eq!(total(&first), 101);
@@ -101,7 +101,7 @@ fn stored_commands_are_committed_and_visible_without_a_leader() {
     stop([first, second, third]);
 
     let first = hosts.start_store(hosts.initial(1, 3));
-    let stale = outcome(first.read_stale(|store| store.current.clone())).unwrap();
+    let stale = wait(first.read_stale(|store| store.current.clone())).unwrap();
     assert!(stale.value.applied > index && stale.applied >= stale.value.applied);
     until("the replay", || {
         first.status().applied >= stale.value.applied
@@ -117,10 +117,10 @@ fn restore_is_repeated_after_a_crash_before_the_commit() {
         .unwrap();
     // A replica that joins could be promoted before it crashes, which would cost the quorum.
     let second = hosts.idle(2).start_durable(Store::crashing).unwrap();
-    outcome(first.change_members(MemberChange::new().add_learner(2, hosts.address(2)))).unwrap();
+    wait(first.change_members(MemberChange::new().add_learner(2, hosts.address(2)))).unwrap();
     await_stop(&second);
     stop([second]);
-    assert_eq!(outcome(first.propose(1)), Ok(101));
+    assert_eq!(wait(first.propose(1)), Ok(101));
     assert_eq!(
         total(
             &hosts
@@ -152,16 +152,14 @@ fn view_survives_a_repair_of_the_state_in_its_own_directory() {
     // A repair needs the other members to form a majority.
     reduce_voters(&first, MemberChange::new().demote(2));
     assert_eq!(total(&second), 100);
-    let view = outcome(second.read(Store::view)).unwrap().unwrap();
+    let view = wait(second.read(Store::view)).unwrap().unwrap();
 
     // A report that the check does not confirm has no effect.
     second.report_corruption(|store| store.view().map(drop));
-    outcome(second.read(|store| store.is_corrupt.store(true, Ordering::SeqCst))).unwrap();
+    wait(second.read(|store| store.is_corrupt.store(true, Ordering::SeqCst))).unwrap();
     second.report_corruption(|store| store.view().map(drop));
-    until_some("the repair", || {
-        outcome(second.read(Store::view)).ok()?.ok()
-    });
-    until_some("a write", || outcome(first.propose(0)).ok());
+    until_some("the repair", || wait(second.read(Store::view)).ok()?.ok());
+    until_some("a write", || wait(first.propose(0)).ok());
     assert_eq!((view.total, total(&second)), (100, 100));
     assert!(state_dir.join("record").exists());
     until("the old state to be deleted", || {

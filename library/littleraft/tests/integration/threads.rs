@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 
 use crate::common::hosts::await_status;
 use crate::common::{
-    Journal, Journals, TIMEOUT, outcome, prepared, test_builder, timing, until, until_some,
+    Journal, Journals, TIMEOUT, prepared, test_builder, timing, until, until_some, wait,
 };
 
 #[test]
@@ -28,11 +28,11 @@ fn blocked_state_machines_delay_neither_heartbeats_nor_commits() {
     let leader = cluster.at(cluster.leader());
     switches
         .iter()
-        .for_each(|(stuck, _)| stuck.store(true, Ordering::SeqCst));
+        .for_each(|(should_block, _)| should_block.store(true, Ordering::SeqCst));
     let slow = leader.propose("stuck".into());
-    for (_, is_stuck) in &switches {
+    for (_, is_blocked) in &switches {
         until("the state machine is blocked", || {
-            is_stuck.load(Ordering::SeqCst)
+            is_blocked.load(Ordering::SeqCst)
         });
     }
     let before = leader.status().last_index;
@@ -48,11 +48,11 @@ fn blocked_state_machines_delay_neither_heartbeats_nor_commits() {
     }
     switches
         .iter()
-        .for_each(|(stuck, _)| stuck.store(false, Ordering::SeqCst));
-    assert_eq!([outcome(slow), outcome(next)], [Ok(1), Ok(2)]);
+        .for_each(|(should_block, _)| should_block.store(false, Ordering::SeqCst));
+    assert_eq!([wait(slow), wait(next)], [Ok(1), Ok(2)]);
 }
 
-/// Starts three replicas, and returns the `stuck` and `is_stuck` flags of each.
+/// Starts three replicas, and returns the `should_block` and `is_blocked` flags of each.
 fn cluster_with_switches() -> (
     Journals<MemoryCluster>,
     Vec<(Arc<AtomicBool>, Arc<AtomicBool>)>,
@@ -61,7 +61,7 @@ fn cluster_with_switches() -> (
     let mut switches = Vec::new();
     for id in 1..=3 {
         let machine = Journal::default();
-        switches.push((machine.stuck.clone(), machine.is_stuck.clone()));
+        switches.push((machine.should_block.clone(), machine.is_blocked.clone()));
         cluster.start_with(id, machine, |builder| builder);
     }
     cluster.disable_elections();
@@ -76,10 +76,10 @@ fn blocking_wait_inside_read_panics() {
     let replica = cluster.at(1).clone();
     let blocking_read = move |_: &Journal| replica.propose("never".into()).wait().is_ok();
     assert_eq!(
-        outcome(cluster.at(1).read(blocking_read)),
+        wait(cluster.at(1).read(blocking_read)),
         Err(ReadError::Panicked)
     );
-    assert!(outcome(cluster.at(1).propose("after".into())).is_ok());
+    assert!(wait(cluster.at(1).propose("after".into())).is_ok());
 }
 
 #[test]
@@ -97,8 +97,8 @@ fn reads_beyond_limit_are_rejected() {
 fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, ReadError>) {
     let cluster = Journals::on_threads(0);
     let machine = Journal::default();
-    let stuck = machine.stuck.clone();
-    let is_stuck = machine.is_stuck.clone();
+    let should_block = machine.should_block.clone();
+    let is_blocked = machine.is_blocked.clone();
     let replica = test_builder::<Journal>(1)
         .members([(1, "")])
         .timing(timing())
@@ -106,10 +106,10 @@ fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, Re
         .cluster(cluster.hub.link(1))
         .start(prepared(machine))
         .expect("replica should start");
-    stuck.store(true, Ordering::SeqCst);
+    should_block.store(true, Ordering::SeqCst);
     let blocking = replica.propose("stuck".into());
     until("the state machine is blocked", || {
-        is_stuck.load(Ordering::SeqCst)
+        is_blocked.load(Ordering::SeqCst)
     });
 
     let mut reads = Vec::new();
@@ -117,20 +117,20 @@ fn assert_reads_are_limited<T>(read: impl Fn(&Replica<Journal>) -> Pending<T, Re
         reads.extend((0..1_000).map(|_| read(&replica)));
         // The rejection of this proposal shows that the preceding reads have been processed.
         let impossible = ProposeOptions::new().in_term(u64::MAX);
-        outcome(replica.propose_with("".into(), impossible))
+        wait(replica.propose_with("".into(), impossible))
             .expect_err("a proposal for another term should fail");
         if reads.last().is_some_and(Pending::is_ready) {
             break reads.pop().expect("list should not be empty");
         }
         assert!(reads.len() < 200_000, "the read queue is unbounded");
     };
-    assert_eq!(outcome(rejected).err(), Some(Unavailable::Busy.into()));
+    assert_eq!(wait(rejected).err(), Some(Unavailable::Busy.into()));
 
-    stuck.store(false, Ordering::SeqCst);
-    assert_eq!(outcome(blocking), Ok(1));
+    should_block.store(false, Ordering::SeqCst);
+    assert_eq!(wait(blocking), Ok(1));
     reads.retain(|read| !read.is_ready());
     for read in reads {
-        outcome(read)
+        wait(read)
             .map(drop)
             .expect("queued read should eventually succeed");
     }
@@ -152,13 +152,13 @@ fn continuous_stale_reads_do_not_starve_apply() {
             scope.spawn(|| {
                 while !is_done.load(Ordering::SeqCst) {
                     let slow = |_: &Journal| thread::sleep(Duration::from_millis(2));
-                    outcome(follower.read_stale(slow)).expect("read should succeed");
+                    wait(follower.read_stale(slow)).expect("read should succeed");
                 }
             });
         }
         let started_at = Instant::now();
         for _ in 0..50 {
-            outcome(leader.propose("on".into())).expect("proposal should succeed");
+            wait(leader.propose("on".into())).expect("proposal should succeed");
             thread::sleep(Duration::from_millis(1));
         }
         let last = leader.status().applied;
@@ -183,7 +183,7 @@ fn forwarded_proposals_each_get_their_own_response() {
                 let proposals: Vec<_> = (0..500)
                     .map(|i| replica.propose(format!("{id} {i}").into()))
                     .collect();
-                let ended = proposals.into_iter().map(outcome);
+                let ended = proposals.into_iter().map(wait);
                 ended
                     .map(|response| response.expect("proposal should succeed"))
                     .collect()
@@ -210,9 +210,9 @@ fn failed_append_on_log_thread_stops_replica() {
         .cluster(cluster.hub.link(1))
         .start(Journal::default)
         .expect("replica should start");
-    assert_eq!(outcome(replica.propose("1".into())), Ok(1));
+    assert_eq!(wait(replica.propose("1".into())), Ok(1));
     disk.fail_appends();
-    let lost = outcome(replica.propose("2".into()));
+    let lost = wait(replica.propose("2".into()));
     assert_eq!(lost, Err(ProposeError::Unknown(UnknownCause::Stopped)));
     let reason = until_some("the replica stops", || replica.status().stopped);
     assert!(matches!(reason, StopReason::Storage(_)), "{reason}");
@@ -228,7 +228,7 @@ fn abandoned_pending_does_not_delay_others() {
         Ok(outcome) => return assert_eq!(outcome, Ok(2)),
         Err(pending) => pending,
     };
-    assert_eq!(outcome(pending), Ok(2));
+    assert_eq!(wait(pending), Ok(2));
 }
 
 /// Bootstraps a cluster of three, and restarts only its first member, on this transport.
@@ -290,7 +290,7 @@ fn no_lock_is_held_while_sending() {
             .expect("reentrant send should return");
     }
     *shared.lock() = None;
-    assert_eq!(outcome(replica.stop()), Ok(()));
+    assert_eq!(wait(replica.stop()), Ok(()));
 }
 
 /// A transport that records outgoing messages. Once `armed` is set, the transport panics on each
@@ -341,12 +341,12 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
     inbox.deliver(request);
     let reason = until_some("the replica stops", || replica.status().stopped);
     assert_eq!(reason, StopReason::Panic("injected panic".into()));
-    assert_eq!(outcome(queued), Err(Unavailable::Stopped.into()));
-    let late = outcome(replica.propose("late".into()));
+    assert_eq!(wait(queued), Err(Unavailable::Stopped.into()));
+    let late = wait(replica.propose("late".into()));
     assert_eq!(late, Err(Unavailable::Stopped.into()));
     // Other replicas in the process are unaffected.
     let cluster = Journals::on_threads(1);
-    assert_eq!(outcome(cluster.at(1).propose("on".into())), Ok(1));
+    assert_eq!(wait(cluster.at(1).propose("on".into())), Ok(1));
 }
 
 /// A transport that records the sequence number of every outgoing append, by recipient.
@@ -400,8 +400,8 @@ fn messages_are_sent_in_order() {
                     let replica = cluster.at(leader);
                     let proposed = replica.propose("x".into());
                     let read = replica.read(|_| ());
-                    outcome(proposed).expect("proposal should succeed");
-                    outcome(read).expect("read should succeed");
+                    wait(proposed).expect("proposal should succeed");
+                    wait(read).expect("read should succeed");
                 }
             });
         }
@@ -420,28 +420,28 @@ fn stuck_state_machine_blocks_neither_status_nor_other_replicas() {
     let (cluster, switches) = cluster_with_switches();
     let leader = cluster.leader();
     let follower = cluster.follower();
-    let (stuck, is_stuck) = &switches[follower as usize - 1];
+    let (should_block, is_blocked) = &switches[follower as usize - 1];
     // First wait until the leader has appended its internal entries, which are not passed to the
     // state machine.
     until("the follower has applied all entries", || {
         let status = cluster.at(follower).status();
         status.applied > 0 && status.applied == cluster.at(leader).status().last_index
     });
-    stuck.store(true, Ordering::SeqCst);
+    should_block.store(true, Ordering::SeqCst);
     let blocking = thread::spawn({
         let leader = cluster.at(leader).clone();
-        move || outcome(leader.propose("stuck".into()))
+        move || wait(leader.propose("stuck".into()))
     });
     until("the state machine is blocked", || {
-        is_stuck.load(Ordering::SeqCst)
+        is_blocked.load(Ordering::SeqCst)
     });
     for _ in 0..100 {
-        outcome(cluster.at(leader).propose("on".into())).expect("a majority should be up");
+        wait(cluster.at(leader).propose("on".into())).expect("a majority should be up");
     }
     let last = cluster.at(leader).status().committed;
     let status = await_status(cluster.at(follower), |status| status.durable >= last);
     assert!(status.applied < last, "the follower should be blocked");
-    stuck.store(false, Ordering::SeqCst);
+    should_block.store(false, Ordering::SeqCst);
     assert_eq!(blocking.join().expect("thread should not panic"), Ok(1));
     until("the follower catches up", || {
         cluster.at(follower).status().applied >= last

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use crate::common::filter::Filter;
 use crate::common::hosts::{FIRST, Hosts, await_healthy, await_stop, await_voters, propose};
-use crate::common::{Journal, Journals, outcome, until_some};
+use crate::common::{Journal, Journals, until_some, wait};
 
 /// A transport on the application's port. The application routes incoming messages itself.
 #[derive(Clone, Default)]
@@ -55,7 +55,7 @@ fn application_delivers_to_the_inbox_even_after_a_stop() {
     let [first, second, third] = [1, 2, 3].map(start);
     propose(&first, FIRST);
     [&second, &third].into_iter().for_each(await_healthy);
-    assert_eq!(outcome(third.stop()), Ok(()));
+    assert_eq!(wait(third.stop()), Ok(()));
 
     let inbox = third.inbox();
     let peer = hosts.address(1);
@@ -84,20 +84,20 @@ fn inbox_does_not_keep_the_replica_running() {
     let inbox = cluster.at(1).inbox();
     let stopped = cluster.at(1).status_when(|status| status.stopped.is_some());
     cluster.replicas.clear();
-    outcome(stopped).unwrap();
+    wait(stopped).unwrap();
     assert_eq!(inbox.address(), "1");
 }
 
 #[test]
 fn any_replica_transfers_leadership() {
     Hosts::on_each_transport(|hosts| {
-        let replicas = hosts.three();
+        let replicas = hosts.start_three();
         let follows = |replica: &&Replica<Journal>| {
             replica.status().leader.is_some_and(|id| id != replica.id())
         };
         until_some("a forwarded transfer", || {
             let follower = replicas.iter().find(follows)?;
-            let leader = outcome(follower.transfer_leadership(Some(follower.id())));
+            let leader = wait(follower.transfer_leadership(Some(follower.id())));
             (leader == Ok(follower.id())).then_some(())
         });
     });
@@ -112,6 +112,6 @@ fn lost_transfer_request_times_out() {
     });
     let second = hosts.start(hosts.joining(2, 1).cluster(link));
     await_voters(&second);
-    let transferred = outcome(second.transfer_leadership(Some(2.into())));
+    let transferred = wait(second.transfer_leadership(Some(2.into())));
     assert_eq!(transferred, Err(TransferError::TimedOut));
 }

@@ -8,7 +8,7 @@ use littleraft::{Context, Replica, StateMachine};
 use serde::{Deserialize, Serialize};
 
 use crate::common::hosts::Hosts;
-use crate::common::{outcome, stop, until, until_some};
+use crate::common::{stop, until, until_some, wait};
 
 /// A state machine that stores numbers.
 #[derive(Default, Serialize, Deserialize)]
@@ -59,15 +59,15 @@ fn old_replica_stops_applying_at_an_unknown_command_until_it_is_upgraded() {
     until("the old replica leads", || {
         for replica in [&two, &three] {
             // This fails during an election.
-            let _ = outcome(replica.transfer_leadership(Some(old.id())));
+            let _ = wait(replica.transfer_leadership(Some(old.id())));
         }
         old.status().state == State::Leader
     });
-    let index = outcome(two.propose(NumberOrText::Text("new".into()))).unwrap();
+    let index = wait(two.propose(NumberOrText::Text("new".into()))).unwrap();
 
     let paused =
         old.status_when(|status| status.apply_error.is_some() && status.state == State::Follower);
-    let error = outcome(paused).unwrap().apply_error.unwrap();
+    let error = wait(paused).unwrap().apply_error.unwrap();
     assert_eq!(
         (error.index, error.kind),
         (index, io::ErrorKind::Unsupported)
@@ -83,7 +83,7 @@ fn old_replica_stops_applying_at_an_unknown_command_until_it_is_upgraded() {
     stop([two, three]);
     let two = start::<New>(&hosts, 2);
     until_some("a command is committed", || {
-        match outcome(two.propose(NumberOrText::Number(1))) {
+        match wait(two.propose(NumberOrText::Number(1))) {
             // If the paused replica is elected, it rejects proposals until it has transferred
             // leadership.
             Err(ProposeError::Unavailable(Unavailable::ApplyPaused)) => None,
@@ -93,9 +93,9 @@ fn old_replica_stops_applying_at_an_unknown_command_until_it_is_upgraded() {
     .unwrap();
     assert!(old.status().applied < error.index);
 
-    assert_eq!(outcome(old.stop()), Ok(()));
+    assert_eq!(wait(old.stop()), Ok(()));
     let upgraded = start::<New>(&hosts, 1);
-    outcome(upgraded.propose(NumberOrText::Number(2))).unwrap();
-    let commands = outcome(upgraded.read(|state| state.0.clone())).unwrap();
+    wait(upgraded.propose(NumberOrText::Number(2))).unwrap();
+    let commands = wait(upgraded.read(|state| state.0.clone())).unwrap();
     assert_eq!(commands, ["new", "1", "2"]);
 }

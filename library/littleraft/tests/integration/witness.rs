@@ -17,8 +17,8 @@ use littleraft_wal::{Options, Wal};
 use crate::common::hosts::{Hosts, await_leadership, await_rejection, find_leader};
 use crate::common::log::stored_indices;
 use crate::common::{
-    Journal, Journals, VirtualTime, await_entry, await_start, outcome, read_commands,
-    reduce_voters, stop, test_builder, test_config, timing, until, until_some,
+    Journal, Journals, VirtualTime, await_joined, await_start, read_commands, reduce_voters, stop,
+    test_builder, test_config, timing, until, until_some, wait,
 };
 
 const WITNESS: u64 = 3;
@@ -41,7 +41,7 @@ fn start_witness(hosts: &Hosts) -> Replica<Witness> {
 fn start_cluster(hosts: &Hosts) -> ([Replica<Journal>; 2], Replica<Witness>) {
     let mut full = [1, 2].map(|id| start_full(hosts, id));
     let witness = start_witness(hosts);
-    full.iter().for_each(await_entry);
+    full.iter().for_each(await_joined);
     let leader = find_leader(&full);
     full.swap(0, leader);
     await_following(&witness, full[0].id().0);
@@ -50,8 +50,7 @@ fn start_cluster(hosts: &Hosts) -> ([Replica<Journal>; 2], Replica<Witness>) {
 
 fn propose(replica: &Replica<Journal>, count: usize) {
     for number in 0..count {
-        outcome(replica.propose(format!("command {number}").into()))
-            .expect("a majority should be up");
+        wait(replica.propose(format!("command {number}").into())).expect("a majority should be up");
     }
 }
 
@@ -76,7 +75,7 @@ fn cluster_with_witness_survives_loss_of_full_replica() {
     let witness = start_witness(&hosts);
     assert!(witness.status().is_witness() && !first.status().is_witness());
     propose(&first, 50);
-    await_entry(&second);
+    await_joined(&second);
     let settled = first.status().committed;
     await_discard(&witness_dir, settled);
 
@@ -91,7 +90,7 @@ fn cluster_with_witness_survives_loss_of_full_replica() {
         (start + 1..=start + 50).all(|index| stored.contains(&index))
     };
     assert!(has_entries());
-    outcome(witness.stop()).expect("witness should stop cleanly");
+    wait(witness.stop()).expect("witness should stop cleanly");
     let witness = start_witness(&hosts);
     await_following(&witness, 2);
     assert!(has_entries());
@@ -130,11 +129,11 @@ fn witness_joins_and_leaves() {
         .start_witness()
         .expect("witness should start");
     let addition = MemberChange::new().add_witness(WITNESS, WITNESS.to_string());
-    let joined = outcome(cluster.at(1).change_members(addition)).expect("witness should be added");
+    let joined = wait(cluster.at(1).change_members(addition)).expect("witness should be added");
     assert!(joined.is_voter(ReplicaId(WITNESS)) && joined.is_witness(ReplicaId(WITNESS)));
     let leader = cluster.leader();
     cluster.hub.isolate(3 - leader);
-    outcome(cluster.at(leader).propose("x".into())).expect("witness should complete the quorum");
+    wait(cluster.at(leader).propose("x".into())).expect("witness should complete the quorum");
     cluster.hub.heal();
     let removal = MemberChange::new().remove(WITNESS);
     reduce_voters(cluster.at(leader), removal);
@@ -147,7 +146,7 @@ fn witness_cannot_become_leader_or_only_voter() {
     let ([leader, _other], witness) = start_cluster(&hosts);
     propose(&leader, 1);
     let id = ReplicaId(WITNESS);
-    let to = |id: u64| outcome(leader.transfer_leadership(Some(ReplicaId(id))));
+    let to = |id: u64| wait(leader.transfer_leadership(Some(ReplicaId(id))));
     assert!(matches!(to(WITNESS), Err(TransferError::Invalid(text)) if text.contains("a witness")));
     assert!(
         matches!(to(9), Err(TransferError::Invalid(text)) if text.contains("9 is not a voter"))
@@ -165,8 +164,7 @@ fn witness_cannot_become_leader_or_only_voter() {
             "keep a voter that is not a witness",
         ),
     ] {
-        let rejected =
-            outcome(witness.change_members(change)).expect_err("change should be rejected");
+        let rejected = wait(witness.change_members(change)).expect_err("change should be rejected");
         assert!(rejected.to_string().contains(text), "{rejected}");
         assert_eq!(rejected, MembersError::Rejected(error));
     }
@@ -217,9 +215,9 @@ fn member_cannot_switch_between_witness_and_full_replica() {
     let hosts = Hosts::new();
     let replicas = [1, 2].map(|id| start_full(&hosts, id));
     let witness = start_witness(&hosts);
-    replicas.iter().for_each(await_entry);
+    replicas.iter().for_each(await_joined);
     stop(replicas);
-    outcome(witness.stop()).expect("witness should stop cleanly");
+    wait(witness.stop()).expect("witness should stop cleanly");
     let error = hosts
         .idle(3)
         .start(Journal::default)
@@ -267,7 +265,7 @@ fn replica_added_with_wrong_kind_is_rejected() {
         .add_witness(3, "3")
         .add(4, "4")
         .no_wait_for_promotion();
-    outcome(cluster.at(1).change_members(changes)).expect("replicas should be added");
+    wait(cluster.at(1).change_members(changes)).expect("replicas should be added");
     await_rejection(&full, &JoinRejection::Witness);
     await_rejection(&witness, &JoinRejection::Witness);
 }

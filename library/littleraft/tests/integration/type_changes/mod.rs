@@ -10,7 +10,7 @@ use littleraft::{Builder, Replica};
 
 use self::releases::{Account, New, Old, Release};
 use crate::common::hosts::{Hosts, await_stop, read};
-use crate::common::{VirtualTime, outcome, short_timing, stop, test_builder, until_some};
+use crate::common::{VirtualTime, short_timing, stop, test_builder, until_some, wait};
 
 const GUIDE: &str = include_str!("../../../guide/state-machine.md");
 const CHANGED_DEFAULT: &str = "Change the `Default` of the state";
@@ -145,12 +145,12 @@ fn unknown_field_in_a_received_snapshot_starts_no_repair() {
     }
     let hosts = Hosts::new();
     let new = [1, 2].map(|id| start(&hosts, hosts.initial(id, 2)));
-    outcome(new[0].propose(New::AddField { bonus: Some(7) })).unwrap();
+    wait(new[0].propose(New::AddField { bonus: Some(7) })).unwrap();
     for replica in &new {
         until_some("the log is compacted", || {
-            outcome(replica.propose(New::One)).unwrap();
-            outcome(replica.take_snapshot()).unwrap();
-            outcome(replica.export_entries(1, 1)).err()
+            wait(replica.propose(New::One)).unwrap();
+            wait(replica.take_snapshot()).unwrap();
+            wait(replica.export_entries(1, 1)).err()
         });
     }
 
@@ -308,7 +308,7 @@ impl Cluster {
     }
 
     fn propose<C: Release>(&mut self, replica: &Replica<Account<C>>, command: C) {
-        self.last_index = outcome(replica.propose(command)).unwrap();
+        self.last_index = wait(replica.propose(command)).unwrap();
         self.amounts.push(command.amount());
     }
 
@@ -328,12 +328,9 @@ impl Cluster {
                 (account.balance, Vec::from_iter(amounts))
             });
             let balance = FIRST_BALANCE + self.amounts.iter().sum::<u64>();
-            assert_eq!(
-                outcome(state).unwrap().value,
-                (balance, self.amounts.clone())
-            );
+            assert_eq!(wait(state).unwrap().value, (balance, self.amounts.clone()));
             if self.takes_snapshots {
-                outcome(replica.take_snapshot()).unwrap();
+                wait(replica.take_snapshot()).unwrap();
             }
         }
         Ok(())
