@@ -74,7 +74,7 @@ fn acknowledged_writes_survive_killed_processes() {
     }
     let _watchdog = Watchdog::start();
     let dir = TempDir::new().unwrap();
-    let addresses = Vec::from_iter(members(3).into_iter().map(|(_, address)| address));
+    let addresses: Vec<_> = members(3).into_iter().map(|(_, address)| address).collect();
     let start = |index: usize| Some(Process::start(index + 1, &addresses, &dir));
     // The response is the number of commands, so it reveals any lost or duplicated command.
     let mut counts = 1..;

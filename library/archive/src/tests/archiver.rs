@@ -13,7 +13,7 @@ fn leader_and_follower() -> [Replica<List>; 2] {
         let builder = Replica::builder(id).members([(1, "1"), (2, "2")]);
         let builder = builder.cluster(hub.link(id)).disk(MemoryDisk::new());
         let started = builder.config(config()).start(List::default);
-        started.expect("start")
+        started.unwrap()
     });
     let long = Timing {
         election: TIMEOUT,
@@ -24,7 +24,7 @@ fn leader_and_follower() -> [Replica<List>; 2] {
             replica.set_timing(long).wait().is_ok()
         });
     }
-    replicas[0].propose("first".into()).wait().expect("propose");
+    replicas[0].propose("first".into()).wait().unwrap();
     replicas.sort_by_key(|replica| replica.status().state != State::Leader);
     replicas
 }
@@ -49,12 +49,9 @@ fn stop_archives_the_last_write_without_a_quorum() {
     until("a flush", || leader.archiver.flush(Duration::from_secs(1)));
     leader.write("last");
     let all = leader.list();
-    follower.stop().wait().expect("stop");
+    follower.stop().wait().unwrap();
     leader.stop();
-    assert_eq!(
-        replay(&archive, RecoveryTarget::Newest).expect("replay"),
-        all
-    );
+    assert_eq!(replay(&archive, RecoveryTarget::Newest).unwrap(), all);
 }
 
 #[test]
@@ -63,7 +60,7 @@ fn follower_reports_a_leader_that_archives_elsewhere() {
     let (_, archive) = archive();
     let [leader, follower] = leader_and_follower();
     let follower = Member::of(follower, &archive, QUICK);
-    let start = |archive: &Archive| archive.write(&leader, QUICK).expect("start");
+    let start = |archive: &Archive| archive.write(&leader, QUICK).unwrap();
     // The leader starts without an archive, and then alternates between the follower's archive and
     // a different archive.
     for (target, is_lagging) in [
@@ -101,10 +98,7 @@ fn stop_retries_until_the_store_recovers() {
         });
         store.fail(Fault::None);
     });
-    assert_eq!(
-        replay(&archive, RecoveryTarget::Newest).expect("replay"),
-        all
-    );
+    assert_eq!(replay(&archive, RecoveryTarget::Newest).unwrap(), all);
 }
 
 #[test]
@@ -116,23 +110,20 @@ fn former_leader_archives_its_last_write_when_it_stops() {
     old.write("last");
     let all = old.list();
     let transfer = old.replica.transfer_leadership(Some(successor.id()));
-    transfer.wait().expect("transfer");
+    transfer.wait().unwrap();
     until("the leadership transfer", || {
         !old.archiver.status().is_writer
     });
-    successor.stop().wait().expect("stop");
+    successor.stop().wait().unwrap();
     old.stop();
-    assert_eq!(
-        replay(&archive, RecoveryTarget::Newest).expect("replay"),
-        all
-    );
+    assert_eq!(replay(&archive, RecoveryTarget::Newest).unwrap(), all);
 }
 
 #[test]
 fn new_leader_without_a_quorum_continues_the_timeline_when_it_stops() {
     let (store, archive) = archive();
     let [leader, follower] = leader_and_follower();
-    let first = archive.write(&leader, LAZY).expect("start");
+    let first = archive.write(&leader, LAZY).unwrap();
     until("a flush", || first.flush(Duration::from_secs(1)));
     drop(first);
     store.fail(Fault::Offline);
@@ -142,11 +133,8 @@ fn new_leader_without_a_quorum_continues_the_timeline_when_it_stops() {
     });
     new.write("last");
     let all = new.list();
-    follower.stop().wait().expect("stop");
+    follower.stop().wait().unwrap();
     store.fail(Fault::None);
     new.stop();
-    assert_eq!(
-        replay(&archive, RecoveryTarget::Newest).expect("replay"),
-        all
-    );
+    assert_eq!(replay(&archive, RecoveryTarget::Newest).unwrap(), all);
 }

@@ -25,11 +25,11 @@ type Connection = BufReader<TcpStream>;
 
 /// Starts a server that calls `handle` with the number of each request, after reading its head.
 fn serve(handle: fn(usize, &mut Connection) -> io::Result<()>) -> AmazonS3Builder {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
-    let address = listener.local_addr().expect("address");
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
     thread::spawn(move || {
         for (number, stream) in listener.incoming().enumerate() {
-            let mut connection = BufReader::new(stream.expect("accept"));
+            let mut connection = BufReader::new(stream.unwrap());
             thread::spawn(move || {
                 while connection.read_line(&mut String::new())? > "\r\n".len() {}
                 handle(number, &mut connection)
@@ -50,8 +50,8 @@ fn serve(handle: fn(usize, &mut Connection) -> io::Result<()>) -> AmazonS3Builde
 }
 
 fn bucket(store: AmazonS3Builder) -> Bucket {
-    let store = Arc::new(store.build().expect("build"));
-    let mut bucket = Bucket::new(store, "s3://bucket", None).expect("start");
+    let store = Arc::new(store.build().unwrap());
+    let mut bucket = Bucket::new(store, "s3://bucket", None).unwrap();
     bucket.part_bytes = super::PART_BYTES;
     bucket.timeouts = TIMEOUTS;
     bucket
@@ -103,7 +103,7 @@ fn transient_failures_are_retried() {
         _ => send_object(connection),
     }));
     bucket.timeouts = TIMEOUTS;
-    assert_eq!(bucket.get("name").expect("get"), "content");
+    assert_eq!(bucket.get("name").unwrap(), "content");
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn slow_download_outlasts_the_response_timeout() {
     }));
     // The bucket retries if the host stalls. A timeout for the whole response would fail each time.
     bucket.timeouts = TIMEOUTS;
-    assert_eq!(bucket.get("name").expect("get"), incompressible(STEPS));
+    assert_eq!(bucket.get("name").unwrap(), incompressible(STEPS));
 }
 
 #[test]
@@ -183,7 +183,7 @@ fn large_upload_gets_more_time() {
         stall(connection)
     }));
     let content = incompressible(STEPS * STEP_BYTES);
-    bucket.put("name", &content).expect("put");
+    bucket.put("name", &content).unwrap();
 }
 
 fn incompressible(bytes: usize) -> Vec<u8> {

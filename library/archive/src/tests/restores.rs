@@ -27,7 +27,7 @@ fn with_snapshots() -> (Arc<FaultyStore>, Archive, List) {
 }
 
 fn objects(archive: &Archive) -> Vec<String> {
-    let objects = archive.bucket.list("").expect("list");
+    let objects = archive.bucket.list("").unwrap();
     objects
         .into_iter()
         .map(|object| object.location.into())
@@ -70,10 +70,10 @@ fn corrupt_snapshot_falls_back_to_an_older_one() {
     for name in second_parts.filter(|name| name.contains("/parts/") && name.ends_with("/000002")) {
         let store = store.clone();
         let corrupt = async move { store.put(&name.into(), "garbage".into()).await };
-        archive.bucket.wait(corrupt).expect("run").expect("put");
+        archive.bucket.wait(corrupt).unwrap().unwrap();
     }
     let past = archive.replay(|| Ok(List::default()), RecoveryTarget::Newest);
-    assert_eq!(*past.expect("replay").machine(), all);
+    assert_eq!(*past.unwrap().machine(), all);
 }
 
 #[test]
@@ -89,10 +89,7 @@ fn read_only_restore_gives_equal_states_the_same_cluster() {
             .expect("a read-only archive should skip the check");
         let past = archive.replay(|| Ok(List::default()), RecoveryTarget::At(time));
         let member = Restoration::new(id, [(1, "1"), (2, "2")], "");
-        past.expect("replay")
-            .branch(member, 1, 100)
-            .expect("branch")
-            .1
+        past.unwrap().branch(member, 1, 100).unwrap().1
     };
     let first = branch(1, early);
     old.archive("the source cluster is still running");
@@ -119,7 +116,7 @@ fn dry_run_detects_a_conflict_and_changes_nothing() {
     let before = objects(&archive);
     branch(&dry, 1).expect("dry run");
     assert_eq!(objects(&archive), before);
-    branch(&archive, 1).expect("restore");
+    branch(&archive, 1).unwrap();
     assert!(matches!(
         branch(&dry, 2),
         Err(ArchiveError::AlreadyRestored(..))

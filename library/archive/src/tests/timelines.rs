@@ -84,9 +84,8 @@ fn other_members_restore_from_first_members_timeline() {
     restore(1, "", RecoveryTarget::Newest).expect("restore should succeed");
     fs::remove_dir_all(dir.path().join("1")).expect("directory should exist");
     let timeline = restore(1, "", RecoveryTarget::At(good)).expect("restore should succeed");
-    assert!(
-        matches!(restore(2, "", RecoveryTarget::At(good)), Err(ArchiveError::AlreadyRestored(id, _)) if id == timeline)
-    );
+    let repeated = restore(2, "", RecoveryTarget::At(good));
+    assert!(matches!(repeated, Err(ArchiveError::AlreadyRestored(id, _)) if id == timeline));
     assert!(matches!(
         restore(2, "other", RecoveryTarget::BeginOf(timeline)),
         Err(ArchiveError::MembersMismatch(_))

@@ -10,12 +10,20 @@ use littleraft::raw::{
 };
 use parking_lot::Mutex;
 
-/// The durable state, which consists of a count, the last applied position and the library's state.
+/// The durable state of a [`Counter`].
 #[derive(Clone, Default)]
-pub struct Disk(Arc<Mutex<(u64, LogId, LibraryState)>>);
+pub struct Record {
+    pub count: u64,
+    pub position: LogId,
+    pub library: LibraryState,
+}
+
+/// A handle to a record that survives restarts.
+#[derive(Clone, Default)]
+pub struct Disk(Arc<Mutex<Record>>);
 
 impl Disk {
-    pub fn at(&self) -> (u64, LogId, LibraryState) {
+    pub fn load(&self) -> Record {
         self.0.lock().clone()
     }
 }
@@ -37,7 +45,7 @@ pub struct Counter {
 impl Counter {
     pub fn open(disk: &Disk) -> Self {
         Self {
-            count: disk.at().0,
+            count: disk.load().count,
             disk: disk.clone(),
             applied_here: 0,
             padding: 0,
@@ -82,15 +90,19 @@ impl RawStateMachine for Counter {
 }
 
 impl DurableStateMachine for Counter {
-    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
+    fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
         let target = self.buffer.as_ref().unwrap_or(&self.disk);
-        *target.0.lock() = (self.count, upto, library.clone());
+        *target.0.lock() = Record {
+            count: self.count,
+            position,
+            library: library.clone(),
+        };
         Ok(())
     }
 
     fn sync(&mut self) -> io::Result<()> {
         if let Some(buffer) = &self.buffer {
-            *self.disk.0.lock() = buffer.at();
+            *self.disk.0.lock() = buffer.load();
         }
         Ok(())
     }
@@ -100,8 +112,8 @@ impl DurableStateMachine for Counter {
     }
 
     fn last_persisted(&self) -> (LogId, LibraryState) {
-        let (_, position, library) = self.disk.at();
-        (position, library)
+        let record = self.disk.load();
+        (record.position, record.library)
     }
 
     fn stager(&self) -> Option<Arc<dyn Stager>> {

@@ -5,21 +5,30 @@ use std::io;
 use littleraft::transport::{Cluster, Inbox, Message};
 use littleraft_core::message::Body;
 
-/// Sends only the messages that the function accepts.
-pub struct Filter<C>(pub C, pub fn(&Body) -> bool);
+/// Sends only the messages that `accepts` returns `true` for.
+pub struct Filter<C> {
+    link: C,
+    accepts: fn(&Body) -> bool,
+}
+
+impl<C> Filter<C> {
+    pub fn new(link: C, accepts: fn(&Body) -> bool) -> Self {
+        Self { link, accepts }
+    }
+}
 
 impl<C: Cluster> Cluster for Filter<C> {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        self.0.start(inbox)
+        self.link.start(inbox)
     }
 
     fn send(&self, address: &str, message: Box<Message>) {
-        if self.1(&message.body) {
-            self.0.send(address, message);
+        if (self.accepts)(&message.body) {
+            self.link.send(address, message);
         }
     }
 
     fn max_message_bytes(&self) -> usize {
-        self.0.max_message_bytes()
+        self.link.max_message_bytes()
     }
 }

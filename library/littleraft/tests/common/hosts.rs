@@ -181,7 +181,8 @@ impl Hosts {
     pub fn fill_store(&self, host: u64) {
         let mut store = self.open_store(host, Mode::PerCommand);
         store.current = Default::default();
-        (store.current.total, store.current.applied) = (100, 50);
+        store.current.total = 100;
+        store.current.applied = 50;
         store.write().unwrap();
     }
 
@@ -285,8 +286,9 @@ impl Drop for Hosts {
 /// Returns the files in `dir` with this extension, ordered by name.
 fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).unwrap().map(|file| file.unwrap().path());
-    let mut paths =
-        Vec::from_iter(paths.filter(|path| path.extension() == Some(extension.as_ref())));
+    let mut paths: Vec<_> = paths
+        .filter(|path| path.extension() == Some(extension.as_ref()))
+        .collect();
     paths.sort();
     paths
 }
@@ -340,10 +342,10 @@ pub fn await_joining<M: RawStateMachine>(replica: &Replica<M>, expected: &JoinEr
 /// Waits until the replica reports that a peer has rejected it for this reason.
 #[track_caller]
 pub fn await_rejection<M: RawStateMachine>(replica: &Replica<M>, expected: &JoinRejection) {
-    await_status(
-        replica,
-        |status| matches!(&status.joining, Some(JoinError::Rejected { reason, .. }) if reason == expected),
-    );
+    await_status(replica, |status| match &status.joining {
+        Some(JoinError::Rejected { reason, .. }) => reason == expected,
+        _ => false,
+    });
 }
 
 /// Waits until all members are voters, and the replica's own vote and any repair are complete.

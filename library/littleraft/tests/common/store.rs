@@ -57,7 +57,8 @@ impl Store {
         let file = dir.join("record");
         let current = match fs::read(&file) {
             Ok(bytes) => (Encoding::MESSAGE_PACK.decode)(&bytes.into())?,
-            Err(_) => Record::default(),
+            Err(error) if error.kind() == ErrorKind::NotFound => Record::default(),
+            Err(error) => return Err(error),
         };
         let stored = Arc::new(current.clone());
         let is_corrupt = AtomicBool::new(false);
@@ -85,10 +86,10 @@ impl Store {
     }
 
     pub fn view(&self) -> io::Result<Arc<Record>> {
-        let is_intact = !self.is_corrupt.load(Ordering::SeqCst);
-        Ok(is_intact
-            .then(|| self.stored.clone())
-            .ok_or(ErrorKind::InvalidData)?)
+        if self.is_corrupt.load(Ordering::SeqCst) {
+            return Err(ErrorKind::InvalidData.into());
+        }
+        Ok(self.stored.clone())
     }
 }
 
@@ -106,7 +107,8 @@ impl raw::RawStateMachine for Store {
             return Err(raw::fatal("fsync failed"));
         }
         self.crashes |= add == CRASH;
-        (self.current.total, self.current.applied) = (self.current.total + add, context.index);
+        self.current.total += add;
+        self.current.applied = context.index;
         if self.mode == Mode::Undeclared {
             self.current.position = LogId::new(context.index, context.term);
         }
@@ -127,7 +129,8 @@ impl raw::RawStateMachine for Store {
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         let mut total = [0; 8];
         snapshot.read_exact(&mut total)?;
-        (self.current.total, self.current.applied) = (u64::from_le_bytes(total), 0);
+        self.current.total = u64::from_le_bytes(total);
+        self.current.applied = 0;
         if self.mode == Mode::PerCommand {
             self.write()?;
         }
@@ -140,7 +143,8 @@ impl DurableStateMachine for Store {
         if self.crashes {
             return Err(io::Error::other("crash"));
         }
-        (self.current.position, self.current.library) = (position, library.0.to_vec());
+        self.current.position = position;
+        self.current.library = library.0.to_vec();
         match self.mode {
             Mode::PerCommand | Mode::Undeclared => self.write(),
             Mode::Buffered | Mode::NeverSyncs => Ok(()),

@@ -99,7 +99,9 @@ fn leftover_process_does_not_take_the_address_of_a_member() {
     let hosts = Hosts::new();
     let [first, second, leftover] = hosts.start_three();
     stop([first, second]);
-    [1, 2].into_iter().for_each(|host| hosts.wipe(host));
+    for host in [1, 2] {
+        hosts.wipe(host);
+    }
     let [first, second] = [1, 2].map(|id| hosts.start(hosts.initial(id, 2)));
     let start_third = || hosts.start(hosts.builder_on(4, 3).join([hosts.address(1)]));
     let third = start_third();

@@ -39,7 +39,8 @@ fn different_settings_block_the_bootstrap_until_they_are_corrected() {
         |hosts| with_token(hosts.initial(2, 3), "other"),
         |hosts| hosts.initial(2, 4),
         |hosts| {
-            (hosts.initial(2, 3)).config(test_config(|config| config.witnesses = vec![3.into()]))
+            let config = test_config(|config| config.witnesses = vec![3.into()]);
+            hosts.initial(2, 3).config(config)
         },
     ];
     for mistake in mistakes {
@@ -77,9 +78,11 @@ fn bootstrap_waits_for_the_before_bootstrap_check_of_every_member() {
     let flag = is_ready.clone();
     let reason = "a backup exists";
     let check = move || {
-        flag.load(Ordering::SeqCst)
-            .then_some(())
-            .ok_or(reason.into())
+        if flag.load(Ordering::SeqCst) {
+            Ok(())
+        } else {
+            Err(reason.into())
+        }
     };
     let first = hosts.start(hosts.initial(1, 2));
     let second = hosts.start(hosts.initial(2, 2).before_bootstrap(check));
@@ -151,7 +154,9 @@ fn cluster_is_bootstrapped_again_once_all_members_are_empty() {
     let old = hosts.start_three();
     let old_cluster = old[0].status().cluster_id;
     stop(old);
-    (1..=3).for_each(|host| hosts.delete_data(host));
+    for host in 1..=3 {
+        hosts.delete_data(host);
+    }
     let [first, ..] = hosts.start_three();
     assert_ne!(first.status().cluster_id, old_cluster);
 }

@@ -126,7 +126,8 @@ impl Store {
         let file = dir.join("record");
         let record = match fs::read(&file) {
             Ok(bytes) => serde_json::from_slice(&bytes)?,
-            Err(_) => Record::default(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Record::default(),
+            Err(error) => return Err(error),
         };
         Ok(Self {
             file,
@@ -168,7 +169,8 @@ impl RawStateMachine for Store {
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
-        (self.record.total, self.record.applied) = (serde_json::from_reader(snapshot)?, 0);
+        self.record.total = serde_json::from_reader(snapshot)?;
+        self.record.applied = 0;
         Ok(())
     }
 }

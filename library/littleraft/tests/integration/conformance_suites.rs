@@ -48,19 +48,22 @@ fn assert_detected(checked: Result<(), Violation>, requirement: &str, found: &st
 }
 
 /// A link that passes each message through a function, which may drop it.
-struct FaultyLink<C>(C, fn(Box<Message>) -> Option<Box<Message>>);
+struct FaultyLink<C> {
+    link: C,
+    fault: fn(Box<Message>) -> Option<Box<Message>>,
+}
 
 impl<C: Cluster> Cluster for FaultyLink<C> {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        self.0.start(inbox)
+        self.link.start(inbox)
     }
     fn send(&self, to: &str, message: Box<Message>) {
-        if let Some(message) = self.1(message) {
-            self.0.send(to, message);
+        if let Some(message) = (self.fault)(message) {
+            self.link.send(to, message);
         }
     }
     fn max_message_bytes(&self) -> usize {
-        self.0.max_message_bytes()
+        self.link.max_message_bytes()
     }
 }
 
@@ -73,8 +76,9 @@ fn transport_that_alters_messages_is_detected() {
             ..*message
         }))
     };
-    let checked = littleraft_testing::cluster(["one", "two", "three"], |id| {
-        FaultyLink(hub.link(id), alter)
+    let checked = littleraft_testing::cluster(["one", "two", "three"], |id| FaultyLink {
+        link: hub.link(id),
+        fault: alter,
     });
     assert_detected(checked, "delivered unaltered", "was altered");
 }
@@ -84,8 +88,9 @@ fn transport_that_drops_snapshots_is_detected() {
     let hub = MemoryCluster::new();
     let filter =
         |message: Box<Message>| (message.class() != MessageClass::Snapshot).then_some(message);
-    let checked = littleraft_testing::cluster(["one", "two", "three"], |id| {
-        FaultyLink(hub.link(id), filter)
+    let checked = littleraft_testing::cluster(["one", "two", "three"], |id| FaultyLink {
+        link: hub.link(id),
+        fault: filter,
     });
     assert_detected(checked, "receives a snapshot", "");
 }

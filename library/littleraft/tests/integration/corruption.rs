@@ -39,7 +39,7 @@ fn zeroed_log_tail_is_detected_after_a_crash_under_load() {
         // Copy the manifest first, so that the copied segments are at least as recent as the copied
         // manifest.
         for name in ["manifest", "identity", FIRST_SEGMENT] {
-            copy_file(name).expect("copies");
+            copy_file(name).unwrap();
         }
         // The second segment may not exist yet.
         let _ = copy_file("0000000000000002.wal");
@@ -50,11 +50,11 @@ fn zeroed_log_tail_is_detected_after_a_crash_under_load() {
 }
 
 fn zero_from_first_command(path: &Path) {
-    let mut bytes = fs::read(path).expect("reads");
+    let mut bytes = fs::read(path).unwrap();
     let mut windows = bytes.windows(FIRST.len());
     let at = windows.position(|window| window == FIRST.as_bytes());
     bytes[at.expect("file should contain the command")..].fill(0);
-    fs::write(path, bytes).expect("writes");
+    fs::write(path, bytes).unwrap();
 }
 
 /// Windows does not allow renaming a directory that has open files.
@@ -81,8 +81,8 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
     ];
     let _time = VirtualTime::start();
     let dir = TempDir::new().unwrap();
-    fs::create_dir(dir.path().join("target")).expect("creates");
-    symlink("target", dir.path().join("2")).expect("links");
+    fs::create_dir(dir.path().join("target")).unwrap();
+    symlink("target", dir.path().join("2")).unwrap();
     for (number, fault) in faults.into_iter().enumerate() {
         let data = dir.path().join(number.to_string());
         let builder = test_builder(1).members(members(1)).timing(timing());
@@ -90,7 +90,7 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
             .data_dir(&data)
             .start(Journal::default)
             .and_then(await_start);
-        let replica = replica.expect("starts");
+        let replica = replica.unwrap();
         assert_eq!(wait(replica.propose(FIRST.into())), Ok(1));
         fault(&data, &data.with_extension("other")).expect("fault injection should succeed");
         let reason = until_some("the replica stops", || replica.status().stopped);
@@ -115,8 +115,8 @@ fn write_that_fails_in_a_missing_directory_counts_as_a_lost_disk() {
     };
     let disk = std::sync::Arc::new(RealDisk);
     let mut storage =
-        Storage::open(disk, &dir.path().join("log"), Default::default(), &identity).expect("opens");
-    fs::remove_dir_all(dir.path()).expect("deletes");
+        Storage::open(disk, &dir.path().join("log"), Default::default(), &identity).unwrap();
+    fs::remove_dir_all(dir.path()).unwrap();
     // The maintenance after the write fails to create the next segment.
     let write = Write {
         id: 1,

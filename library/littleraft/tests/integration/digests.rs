@@ -63,7 +63,7 @@ fn compare(replica: &Replica<Sum>) {
 #[test]
 fn flipped_bit_stops_leader() {
     let hosts = Hosts::new();
-    let states = [(); 3].map(|()| Arc::<AtomicU64>::default());
+    let states: [Arc<AtomicU64>; 3] = Default::default();
     let has_transferred = Arc::new(AtomicBool::new(false));
     let replicas = [1, 2, 3].map(|id| {
         let has_transferred = has_transferred.clone();

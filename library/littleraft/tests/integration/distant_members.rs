@@ -22,12 +22,14 @@ fn join_with_delay(hosts: &Hosts, id: u64) -> Replica<Journal> {
 /// Proposes commands until the returned value is dropped.
 fn write_steadily(replica: &Replica<Journal>) -> JoinSet<()> {
     let replica = replica.clone();
-    JoinSet::from_iter([async move {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(async move {
         loop {
             sleep(WRITE_INTERVAL).await;
             drop(replica.propose("steady".into()));
         }
-    }])
+    });
+    tasks
 }
 
 fn change(replica: &Replica<Journal>, change: MemberChange) {

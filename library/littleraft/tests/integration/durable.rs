@@ -113,9 +113,7 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
         assert!(matches!(error, StartError::CorruptState(_)), "{error}");
         let text = error.to_string();
         assert!(text.contains("a snapshot is missing or corrupt"), "{text}");
-        let names_file = all
-            .iter()
-            .any(|path| text.contains(path.to_str().expect("ASCII")));
+        let names_file = all.iter().any(|path| text.contains(path.to_str().unwrap()));
         assert!(
             names_file,
             "the error does not name the corrupt file: {text}"
@@ -141,7 +139,7 @@ fn corrupt_snapshot_is_skipped_unless_none_is_intact() {
     let text = start()
         .expect_err("start should fail without an intact snapshot")
         .to_string();
-    assert!(text.contains(newest.to_str().expect("ASCII")), "{text}");
+    assert!(text.contains(newest.to_str().unwrap()), "{text}");
 }
 
 /// A snapshot from another cluster must be rejected. A replica discards its log if the log
@@ -180,7 +178,7 @@ fn foreign_snapshot_is_rejected_without_data_loss() {
     let rejected = start(1).map(drop).expect_err("start should fail");
     let inspected = inspect_cluster(hosts.data(1)).expect_err("inspection should fail");
     for message in [rejected.to_string(), inspected.to_string()] {
-        let file = misplaced.to_str().expect("ASCII");
+        let file = misplaced.to_str().unwrap();
         assert!(message.contains(&format!("{file} belongs to data directory ")));
         assert!(
             message.contains("move it out of this directory"),
@@ -316,7 +314,7 @@ fn directory_or_port_in_use_is_reported() {
         .and_then(await_start);
     let error = again.expect_err("port should be in use");
     assert!(
-        matches!(&error, StartError::Io { context, .. } if context .contains("transport")),
+        matches!(&error, StartError::Io { context, .. } if context.contains("transport")),
         "{error}"
     );
     assert!(error.to_string().contains("in use"), "{error}");

@@ -20,8 +20,8 @@ use crate::common::{
 #[test]
 fn durable_state_machine_applies_once_and_serves_snapshots() {
     let _time = VirtualTime::start();
-    let logs = [(); 3].map(|()| MemoryDisk::new());
-    let disks = [(); 3].map(|()| Disk::default());
+    let logs: [MemoryDisk; 3] = Default::default();
+    let disks: [Disk; 3] = Default::default();
     let start = |id: u64| {
         test_builder::<Counter>(id)
             .members([(1, "1"), (2, "2"), (3, "3")])
@@ -155,7 +155,7 @@ fn state_ahead_of_its_own_log_is_corruption() {
             .start_any(prepared(Counter::open(&disk)))
     };
     let add_one = |total| {
-        let replica = start(&log).expect("starts");
+        let replica = start(&log).unwrap();
         assert_eq!(wait(replica.propose("+1".into())), Ok(total));
         stop([replica]);
     };

@@ -150,7 +150,10 @@ fn closed_connection_starts_an_election_and_appears_in_the_status() {
     });
 
     stop([leader]);
-    events.await_from(2, "an early election", |event| matches!(event, Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(id))) if id.0 == 1));
+    events.await_from(2, "an early election", |event| match event {
+        Event::Raft(RaftEvent::ElectionStarted(Campaign::Crash(id))) => id.0 == 1,
+        _ => false,
+    });
     until_some("the error in the status", || {
         learner
             .status()

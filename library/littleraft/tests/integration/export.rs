@@ -17,7 +17,9 @@ fn follower_exports_applied_commands_in_order() {
         let committed = wait(leader.propose_with(command.clone().into(), ProposeOptions::new()));
         (committed.unwrap().index, command.into())
     };
-    let expected = Vec::from_iter((0..20).map(propose)).split_off(2);
+    let mut proposed: Vec<_> = (0..20).map(propose).collect();
+    // The export starts in the middle of the log.
+    let expected = proposed.split_off(2);
     let mut next = expected[0].0;
     let mut exported = Vec::new();
     until("all commands are exported", || {

@@ -79,18 +79,18 @@ fn write_directory_fixture() {
             config.segment_bytes = Some(4096);
             config.digest_interval = Duration::from_millis(10);
         }));
-        builder.start(Journal::default).expect("starts")
+        builder.start(Journal::default).unwrap()
     };
     let mut replica = start();
-    let mut session = wait(replica.register_session()).expect("registers");
+    let mut session = wait(replica.register_session()).unwrap();
     for count in 1..=60 {
         let mut options = ProposeOptions::new();
         if [11, 51].contains(&count) {
             options = options.request_id(session.next_request_id());
         }
-        wait(replica.propose_with(format!("command {count}").into(), options)).expect("commits");
+        wait(replica.propose_with(format!("command {count}").into(), options)).unwrap();
         if [20, 40].contains(&count) {
-            wait(replica.take_snapshot()).expect("saves");
+            wait(replica.take_snapshot()).unwrap();
         } else if count == 45 {
             stop([replica]);
             replica = start();
@@ -99,16 +99,16 @@ fn write_directory_fixture() {
     let learners = MemberChange::new()
         .add_learner(2, "two:7002")
         .add_learner(3, "three:7003");
-    wait(replica.change_members(learners.set_priority(1, 3))).expect("changes");
+    wait(replica.change_members(learners.set_priority(1, 3))).unwrap();
     let timing = Timing {
         heartbeat: Duration::from_millis(30),
         election: Duration::from_millis(300),
     };
-    wait(replica.set_timing(timing)).expect("changes");
+    wait(replica.set_timing(timing)).unwrap();
     until("a digest", || replica.status().last_matching_digest > 60);
     stop([replica]);
-    fs::write(dir.join("session"), session.id().to_string()).expect("writes");
-    fs::write(DIRECTORY, describe_files(&dir, Path::new(""))).expect("writes");
+    fs::write(dir.join("session"), session.id().to_string()).unwrap();
+    fs::write(DIRECTORY, describe_files(&dir, Path::new(""))).unwrap();
 }
 
 #[test]
@@ -119,8 +119,8 @@ fn data_directory_fixture_is_readable() {
     }
     let parent = TempDir::new().unwrap();
     let dir = parent.path().join("data");
-    write_files(&fs::read_to_string(DIRECTORY).expect("reads"), &dir);
-    let session = fs::read_to_string(dir.join("session")).expect("reads");
+    write_files(&fs::read_to_string(DIRECTORY).unwrap(), &dir);
+    let session = fs::read_to_string(dir.join("session")).unwrap();
     let replica = builder(&dir)
         .start(Journal::default)
         .expect("replica should start");
@@ -170,12 +170,19 @@ fn data_directory_fixture_is_readable() {
 fn write_message_fixture() {
     let describe = |message: Message| {
         let body = format!("{:?}", message.body);
-        let name = String::from_iter(body.chars().take_while(|char| char.is_alphabetic()));
-        let bytes = String::from_iter(message.to_bytes().iter().map(|byte| format!("{byte:02x}")));
+        let name: String = body
+            .chars()
+            .take_while(|char| char.is_alphabetic())
+            .collect();
+        let bytes: String = message
+            .to_bytes()
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
         format!("{name}\n{}\n{bytes}\n", values_of(&message))
     };
-    let messages = Vec::from_iter(crate::message_examples::messages().map(describe));
-    fs::write(MESSAGES, messages.join("\n")).expect("writes");
+    let messages: Vec<_> = crate::message_examples::messages().map(describe).collect();
+    fs::write(MESSAGES, messages.join("\n")).unwrap();
 }
 
 /// Each message has three lines: its name, its values, and its bytes.
@@ -185,7 +192,7 @@ fn message_fixtures_round_trip() {
         write_message_fixture();
     }
     let mut kinds = HashSet::new();
-    for fixture in fs::read_to_string(MESSAGES).expect("reads").split("\n\n") {
+    for fixture in fs::read_to_string(MESSAGES).unwrap().split("\n\n") {
         let [name, values, bytes] = fixture.lines().collect::<Vec<_>>()[..] else {
             panic!("expected three lines: {fixture}");
         };
@@ -248,8 +255,8 @@ fn write_files(text: &str, dir: &Path) {
 
 /// Describes the files in a subdirectory of `dir` for [`write_files`].
 fn describe_files(dir: &Path, subdirectory: &Path) -> String {
-    let entries = fs::read_dir(dir.join(subdirectory)).expect("lists");
-    let mut names = Vec::from_iter(entries.map(|entry| entry.expect("lists").file_name()));
+    let entries = fs::read_dir(dir.join(subdirectory)).unwrap();
+    let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
     names.sort();
     let mut text = String::new();
     for name in names.iter().map(|name| subdirectory.join(name)) {
@@ -258,7 +265,7 @@ fn describe_files(dir: &Path, subdirectory: &Path) -> String {
             continue;
         }
         text += &format!("file {}\n", name.display());
-        for line in fs::read(dir.join(&name)).expect("reads").chunks(56) {
+        for line in fs::read(dir.join(&name)).unwrap().chunks(56) {
             if line.iter().all(|byte| *byte == 0) {
                 text += &format!("zeros {}", line.len());
             } else {

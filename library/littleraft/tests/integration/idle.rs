@@ -132,10 +132,13 @@ fn stop_after_initialize_does_not_prevent_additions() {
 #[test]
 fn stop_during_a_bootstrap_needs_no_second_initialize() {
     let hosts = Hosts::new();
-    let accepts_nobody = |body: &Body| !matches!(body, Body::JoinReply(reply) if matches!(reply.outcome, JoinOutcome::Accepted(_)));
+    let accepts_nobody = |body: &Body| match body {
+        Body::JoinReply(reply) => !matches!(reply.outcome, JoinOutcome::Accepted(_)),
+        _ => true,
+    };
     let founder = hosts
         .idle(1)
-        .cluster(Filter(hosts.hub().transport(1), accepts_nobody));
+        .cluster(Filter::new(hosts.hub().transport(1), accepts_nobody));
     let replicas = [founder, hosts.idle(2), hosts.idle(3)].map(|builder| hosts.start(builder));
     wait(replicas[0].initialize(hosts.members(3))).unwrap();
     assert_eq!(replicas[1].status().cluster_id, 0);

@@ -38,7 +38,9 @@ fn existing_data_is_rejected_unless_it_is_imported() {
         let hosts = Hosts::new();
         let start =
             |builder: Builder<Store>| hosts.try_start_store(builder.import(), mode).unwrap();
-        [1, 3].into_iter().for_each(|host| hosts.fill_store(host));
+        for host in [1, 3] {
+            hosts.fill_store(host);
+        }
         assert_existing_state(&hosts, hosts.initial(1, 1), mode);
 
         let first = start(hosts.initial(1, 1));
@@ -116,7 +118,8 @@ fn interrupted_import_is_rejected_until_it_is_repeated() {
         hosts.fill_store(1);
         let open = move |dir: &Path| {
             let mut store = Store::open(dir, Mode::PerCommand)?;
-            (store.crashes, store.fails_to_sync) = (!has_committed, true);
+            store.crashes = !has_committed;
+            store.fails_to_sync = true;
             Ok(store)
         };
         let first = hosts.idle(1).import().start_durable(open).unwrap();

@@ -57,7 +57,7 @@ fn repair_discards_what_the_factory_returns() {
 fn bootstrap_only(hosts: &Hosts) {
     let is_joining = |body: &Body| matches!(body, Body::Join(_) | Body::JoinReply(_));
     let without_elections = [1, 2, 3].map(|id| {
-        let transport = Filter(hosts.hub().transport(id), is_joining);
+        let transport = Filter::new(hosts.hub().transport(id), is_joining);
         start(hosts, hosts.initial(id, 3).cluster(transport), "original")
     });
     without_elections.iter().for_each(await_joined);

@@ -49,7 +49,10 @@ impl Fault {
     }
 }
 
-struct Faulty(Counter, Fault);
+struct Faulty {
+    counter: Counter,
+    fault: Fault,
+}
 
 impl RawStateMachine for Faulty {
     type Kind = Durable;
@@ -61,31 +64,31 @@ impl RawStateMachine for Faulty {
 
     fn apply(&mut self, command: Bytes, context: &Context) -> io::Result<u64> {
         if command == "write" {
-            self.1.check(Operation::Apply)?;
+            self.fault.check(Operation::Apply)?;
         }
-        self.0.apply(command, context)
+        self.counter.apply(command, context)
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
-        self.0.snapshot()
+        self.counter.snapshot()
     }
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
-        self.0.restore(snapshot)?;
-        self.1.check(Operation::Restore)
+        self.counter.restore(snapshot)?;
+        self.fault.check(Operation::Restore)
     }
 }
 
 impl DurableStateMachine for Faulty {
-    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
-        self.1.check(Operation::Commit)?;
-        self.0.commit(upto, library)
+    fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
+        self.fault.check(Operation::Commit)?;
+        self.counter.commit(position, library)
     }
 
     fn is_empty(&self) -> io::Result<bool> {
-        self.0.is_empty()
+        self.counter.is_empty()
     }
 
     fn last_persisted(&self) -> (LogId, LibraryState) {
-        self.0.last_persisted()
+        self.counter.last_persisted()
     }
 }
 
@@ -99,7 +102,10 @@ struct Host {
 
 impl Host {
     fn start(&self, builder: Builder<Faulty>) -> Replica<Faulty> {
-        let machine = Faulty(Counter::open(&self.disk), self.fault.clone());
+        let machine = Faulty {
+            counter: Counter::open(&self.disk),
+            fault: self.fault.clone(),
+        };
         let builder = builder.timing(timing()).disk(self.log.clone());
         builder.start_any(prepared(machine)).unwrap()
     }
@@ -131,7 +137,7 @@ fn await_pause(replica: &Replica<Faulty>) -> ApplyError {
 }
 
 fn count(replica: &Replica<Faulty>) -> u64 {
-    wait(replica.read(|machine| machine.0.count)).unwrap()
+    wait(replica.read(|machine| machine.counter.count)).unwrap()
 }
 
 #[test]
@@ -166,7 +172,7 @@ fn commit_is_retried_on_a_full_disk() {
     await_pause(&replica);
     host.fault.clear();
     assert_eq!(wait(command), Ok(1));
-    assert_eq!(host.disk.at().0, 1);
+    assert_eq!(host.disk.load().count, 1);
     stop([replica]);
 }
 
@@ -176,8 +182,9 @@ fn read_when_sees_no_uncommitted_state_during_a_pause() {
     let host = Host::default();
     let dir = TempDir::new().unwrap();
     let replica = host.start_alone(&dir);
-    let read_count =
-        || replica.read_when(|machine| (machine.0.count > 0).then_some(machine.0.count));
+    let read_count = || {
+        replica.read_when(|machine| (machine.counter.count > 0).then_some(machine.counter.count))
+    };
     let before = read_count();
     host.fault.set(Operation::Commit, ErrorKind::StorageFull);
     let _command = replica.propose("write".into());

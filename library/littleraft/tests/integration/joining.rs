@@ -68,7 +68,7 @@ fn replica_joins_through_a_witness() {
     let third = hosts.start(hosts.joining(3, 2));
     await_healthy(&third);
     let members = third.status().members;
-    let are_witnesses = Vec::from_iter(members.iter().map(|member| member.witness));
+    let are_witnesses: Vec<_> = members.iter().map(|member| member.witness).collect();
     assert_eq!(are_witnesses, [false, true, false]);
 }
 
@@ -155,7 +155,7 @@ fn start_reports_a_port_in_use_before_joining() {
     let joiner = hosts.joining(2, 1).address(taken.local_addr().unwrap());
     let started = joiner.start(Journal::default);
     assert!(
-        matches!(&started, Err(StartError::Io { context, .. }) if context .contains("transport")),
+        matches!(&started, Err(StartError::Io { context, .. }) if context.contains("transport")),
         "{started:?}"
     );
 }

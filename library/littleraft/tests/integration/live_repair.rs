@@ -163,7 +163,8 @@ impl DurableStateMachine for Tally {
 /// Returns a configuration in which a lagging replica soon needs a snapshot.
 fn short_log(change: fn(&mut Config)) -> Config {
     test_config(|config| {
-        (config.catch_up_bytes, config.retained_entries) = (0, Some(100));
+        config.catch_up_bytes = 0;
+        config.retained_entries = Some(100);
         change(config);
     })
 }
@@ -199,7 +200,7 @@ impl TallyCluster {
             adjust,
             hosts,
         };
-        cluster.replicas = Vec::from([1, 2, 3].map(|id| cluster.start(id).expect("starts")));
+        cluster.replicas = Vec::from([1, 2, 3].map(|id| cluster.start(id).unwrap()));
         cluster.replicas.iter().for_each(await_joined);
         cluster.propose(FIRST);
         cluster.await_intact();
@@ -256,9 +257,11 @@ impl TallyCluster {
     /// Compacts the log of the third replica.
     fn compact(&self) {
         until_some("the log is compacted", || {
-            Vec::from_iter((0..500).map(|_| self.third().propose("x".into())))
-                .into_iter()
-                .for_each(|pending| drop(wait(pending)));
+            let proposals: Vec<_> = (0..500).map(|_| self.third().propose("x".into())).collect();
+            for proposal in proposals {
+                // Only the growth of the log matters.
+                let _ = wait(proposal);
+            }
             wait(self.third().export_entries(1, 1))
                 .err()
                 .filter(|error| matches!(error, ReadError::Compacted { .. }))
@@ -278,14 +281,14 @@ impl TallyCluster {
     /// Truncates the active segment.
     fn corrupt_log(&self) {
         let (path, at) = self.first_command();
-        let file = fs::File::options().write(true).open(path).expect("opens");
-        file.set_len(at).expect("truncates");
+        let file = fs::File::options().write(true).open(path).unwrap();
+        file.set_len(at).unwrap();
     }
 
     /// Returns the third replica's first segment, and the offset of the first command in it.
     fn first_command(&self) -> (std::path::PathBuf, u64) {
         let path = self.hosts.data(3).join("0000000000000001.wal");
-        let bytes = fs::read(&path).expect("reads");
+        let bytes = fs::read(&path).unwrap();
         let at = bytes
             .windows(FIRST.len())
             .position(|window| window == FIRST.as_bytes());
@@ -304,7 +307,7 @@ fn corrupt_state_is_repaired_behind_the_same_handle() {
     for fault in [Fault::CorruptApply, Fault::CorruptCommit] {
         let cluster = TallyCluster::on_threads();
         let stale_file = cluster.hosts.state(3).join("stale");
-        fs::write(&stale_file, "").expect("writes");
+        fs::write(&stale_file, "").unwrap();
         cluster.inject(fault);
         assert_eq!(cluster.await_repair(), "bad checksum; page 7");
         assert_eq!(cluster.probe.opened.load(Ordering::SeqCst), 2);
@@ -322,7 +325,7 @@ fn corrupt_state_is_repaired_behind_the_same_handle() {
 fn corrupt_log_is_repaired_behind_the_same_handle() {
     let cluster = TallyCluster::new();
     let stale_file = cluster.hosts.state(3).join("stale");
-    fs::write(&stale_file, "").expect("writes");
+    fs::write(&stale_file, "").unwrap();
     cluster.corrupt_log();
     let cause = cluster.await_repair();
     assert!(!stale_file.exists(), "the state should be moved aside too");
@@ -541,7 +544,7 @@ fn corruption_stops_replica_if_repair_is_not_allowed() {
     stop(cluster.replicas.pop());
     cluster.adjust =
         Box::new(|_, builder| builder.config(short_log(|config| config.self_healing = false)));
-    cluster.replicas.push(cluster.start(3).expect("starts"));
+    cluster.replicas.push(cluster.start(3).unwrap());
     assert_stops(&cluster);
 }
 
@@ -596,7 +599,7 @@ fn diverged_replica_stops_until_it_is_wiped() {
     );
 
     cluster.hosts.delete_data(3);
-    cluster.replicas.push(cluster.start(3).expect("starts"));
+    cluster.replicas.push(cluster.start(3).unwrap());
     cluster.await_repair();
 }
 
@@ -607,17 +610,17 @@ fn state_that_is_lost_after_its_log_is_repaired() {
     stop(cluster.replicas.drain(..));
     let dir = cluster.hosts.data(3);
     for entry in fs::read_dir(&dir)
-        .expect("lists")
-        .map(|entry| entry.expect("lists").path())
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
     {
         if entry.is_file() && !entry.ends_with("members") {
-            fs::remove_file(entry).expect("deletes");
+            fs::remove_file(entry).unwrap();
         }
     }
     // This start creates an empty log, but no cluster admits it.
-    stop([cluster.start(3).expect("starts")]);
-    fs::remove_file(dir.join("state/tally")).expect("deletes");
-    cluster.replicas = Vec::from([1, 2, 3].map(|id| cluster.start(id).expect("starts")));
+    stop([cluster.start(3).unwrap()]);
+    fs::remove_file(dir.join("state/tally")).unwrap();
+    cluster.replicas = Vec::from([1, 2, 3].map(|id| cluster.start(id).unwrap()));
     cluster.await_intact();
 }
 
@@ -632,13 +635,8 @@ fn corrupt_applied_entry_is_dropped_at_startup_without_peers() {
     crate::common::overwrite(&file, offset, b"?");
     // A member that had lost its vote could not form a quorum with only one other member.
     cluster.replicas = vec![cluster.start(3).unwrap(), cluster.start(1).unwrap()];
-    assert_eq!(
-        until_some("a read", || wait(
-            cluster.replicas[0].read(|tally| tally.count)
-        )
-        .ok()),
-        count
-    );
+    let read = || wait(cluster.replicas[0].read(|tally| tally.count)).ok();
+    assert_eq!(until_some("a read", read), count);
 }
 
 #[test]

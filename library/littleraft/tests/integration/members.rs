@@ -21,7 +21,9 @@ use crate::common::{
 fn all_members_are_replaced_under_load() {
     const COUNT: u64 = 5;
     let hosts = Hosts::tcp();
-    let mut cluster = Vec::from_iter((1..=COUNT).map(|id| hosts.start(hosts.initial(id, COUNT))));
+    let mut cluster: Vec<_> = (1..=COUNT)
+        .map(|id| hosts.start(hosts.initial(id, COUNT)))
+        .collect();
     cluster.iter().for_each(await_joined);
 
     let newest = hosts.start(hosts.idle(COUNT + 1));
@@ -48,7 +50,7 @@ fn all_members_are_replaced_under_load() {
     stop.store(true, Ordering::Relaxed);
     let acknowledged = load.join().expect("thread should not panic");
     assert!(acknowledged.len() > 10, "{} commands", acknowledged.len());
-    let ids = Vec::from_iter(COUNT + 1..=2 * COUNT);
+    let ids: Vec<u64> = (COUNT + 1..=2 * COUNT).collect();
     for replica in &cluster {
         until("all new members are voters", || voters(replica) == ids);
         let mut commands = read_commands(replica);

@@ -273,7 +273,9 @@ fn rejections() -> Vec<Body> {
         Rejection::ApplyPaused,
     ];
     let rejections = others.into_iter().chain(errors.map(Rejection::Change));
-    Vec::from_iter(rejections.map(|rejection| Body::ForwardRejected(105, rejection)))
+    rejections
+        .map(|rejection| Body::ForwardRejected(105, rejection))
+        .collect()
 }
 
 fn joining() -> Vec<Body> {

@@ -84,7 +84,8 @@ fn rejected_expired_and_stopped_proposals_count_as_failed() {
 fn log_bytes_span_segments_and_shrink_after_compaction() {
     const COMMAND_BYTES: u64 = 100 << 10;
     let config = test_config(|config| {
-        (config.retained_entries, config.segment_bytes) = (Some(0), Some(1 << 20));
+        config.retained_entries = Some(0);
+        config.segment_bytes = Some(1 << 20);
     });
     let mut cluster = Journals::with(1, |builder| builder.config(config.clone()));
     let await_commands = |replica: &Replica<Journal>, count| {

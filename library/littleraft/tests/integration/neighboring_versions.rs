@@ -49,11 +49,15 @@ fn add_field(bytes: &mut Vec<u8>, path: &[u64]) -> Option<()> {
     }
     for step in path {
         decoder.array().ok()?.filter(|length| step < length)?;
-        (0..*step).for_each(|_| decoder.skip().unwrap());
+        for _ in 0..*step {
+            decoder.skip().unwrap();
+        }
     }
     let start = decoder.position();
     let length = decoder.array().ok()??;
-    (0..length).for_each(|_| decoder.skip().unwrap());
+    for _ in 0..length {
+        decoder.skip().unwrap();
+    }
     let end = decoder.position();
 
     let mut added = Encoder::new(Vec::new());
@@ -163,7 +167,7 @@ fn next_version_follows_and_leads_in_the_same_cluster() {
         });
         for id in 1..=3 {
             let command = format!("proposed on {id} while {leader} leads");
-            wait(cluster.at(id).propose(command.clone().into())).expect("commits");
+            wait(cluster.at(id).propose(command.clone().into())).unwrap();
             expected.push(command);
         }
         for replica in cluster.running() {

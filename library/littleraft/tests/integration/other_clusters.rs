@@ -109,7 +109,9 @@ fn cluster_with_the_same_settings_blocks_a_bootstrap_until_it_stops() {
     let fourth = hosts.start(hosts.joining(4, 1));
     await_healthy(&fourth);
     stop(initial);
-    (1..=3).for_each(|host| hosts.wipe(host));
+    for host in 1..=3 {
+        hosts.wipe(host);
+    }
 
     let first = hosts.start(hosts.initial(1, 3));
     hosts.await_report(1, "same settings is running at host-4");

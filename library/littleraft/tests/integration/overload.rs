@@ -75,7 +75,10 @@ impl Snapshot for Slow {
 }
 
 /// A durable state machine, whose snapshots are written while they are sent.
-struct Streaming(Slow, (LogId, LibraryState));
+struct Streaming {
+    inner: Slow,
+    committed: (LogId, LibraryState),
+}
 
 impl RawStateMachine for Streaming {
     type Kind = Durable;
@@ -90,7 +93,7 @@ impl RawStateMachine for Streaming {
     }
 
     fn snapshot(&self) -> io::Result<Slow> {
-        self.0.snapshot()
+        self.inner.snapshot()
     }
 
     fn restore(&mut self, _: &mut dyn io::Read) -> io::Result<()> {
@@ -100,7 +103,7 @@ impl RawStateMachine for Streaming {
 
 impl DurableStateMachine for Streaming {
     fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
-        self.1 = (position, library.clone());
+        self.committed = (position, library.clone());
         Ok(())
     }
 
@@ -109,7 +112,7 @@ impl DurableStateMachine for Streaming {
     }
 
     fn last_persisted(&self) -> (LogId, LibraryState) {
-        self.1.clone()
+        self.committed.clone()
     }
 }
 
@@ -170,7 +173,7 @@ fn backlog_rejects_proposals_and_does_not_delay_stop() {
 fn hung_leader_transfers_leadership_and_reports_why() {
     let hub = MemoryCluster::new();
     let reports = Arc::new(Mutex::new(Vec::new()));
-    let machines = [(); 3].map(|()| Slow::default());
+    let machines: [Slow; 3] = Default::default();
     let replicas = [1, 2, 3].map(|id| {
         let reports = reports.clone();
         let observer = move |event: &Event| {
@@ -227,9 +230,13 @@ fn stop_cancels_sending_a_snapshot() {
         let machine = machine.clone();
         builder(&hub, id, 3)
             .config(test_config(|config| {
-                (config.snapshot_entries, config.retained_entries) = (1, Some(0))
+                config.snapshot_entries = 1;
+                config.retained_entries = Some(0);
             }))
-            .start_any(move || Streaming(machine.clone(), Default::default()))
+            .start_any(move || Streaming {
+                inner: machine.clone(),
+                committed: Default::default(),
+            })
             .expect("replica should start")
     });
     let propose = || {

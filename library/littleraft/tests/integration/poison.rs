@@ -40,11 +40,10 @@ fn corrected_binary_continues_a_stopped_cluster() {
 
     // The last replica may lose its quorum before it learns that the entry is committed.
     let stopped = until_some("a majority has stopped", || {
-        let stopped = Vec::from_iter(
-            replicas
-                .iter()
-                .filter(|replica| replica.status().stopped.is_some()),
-        );
+        let stopped: Vec<_> = replicas
+            .iter()
+            .filter(|replica| replica.status().stopped.is_some())
+            .collect();
         (stopped.len() >= 2).then_some(stopped)
     });
     let index = poison_index(stopped[0]);
@@ -90,8 +89,8 @@ impl RawStateMachine for Fragile {
 }
 
 impl DurableStateMachine for Fragile {
-    fn commit(&mut self, upto: LogId, library: &LibraryState) -> io::Result<()> {
-        self.0.commit(upto, library)
+    fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
+        self.0.commit(position, library)
     }
 
     fn is_empty(&self) -> io::Result<bool> {

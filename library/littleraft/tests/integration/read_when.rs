@@ -55,7 +55,8 @@ fn wait_outlasts_the_timeout_and_sees_a_later_command() {
 fn change_in_a_snapshot_is_seen() {
     let cluster = Journals::with(3, |builder| {
         builder.config(test_config(|config| {
-            (config.retained_entries, config.catch_up_bytes) = (Some(0), 0);
+            config.retained_entries = Some(0);
+            config.catch_up_bytes = 0;
             // No entry may follow the snapshot, because it would cause another check.
             config.digest_interval = Duration::MAX;
         }))
@@ -100,7 +101,7 @@ fn backup_that_is_restored_after_joining_is_seen() {
             .unwrap();
         // The backup must become visible without an election.
         let is_joining = |body: &Body| matches!(body, Body::Join(_) | Body::JoinReply(_));
-        let transport = Filter(hosts.hub().transport(id), is_joining);
+        let transport = Filter::new(hosts.hub().transport(id), is_joining);
         hosts.start(hosts.initial(id, 2).cluster(transport))
     };
     let first = start(1);
@@ -183,7 +184,7 @@ fn waits_have_their_own_limit() {
     let cluster = Journals::new(1);
     let replica = cluster.at(1);
     propose(replica, "first");
-    let mut waiting = Vec::from_iter((0..LIMIT).map(|_| read_when_length(replica, 2)));
+    let mut waiting: Vec<_> = (0..LIMIT).map(|_| read_when_length(replica, 2)).collect();
     wait(replica.read(|_| ())).unwrap();
     wait(replica.read_stale(|_| ())).unwrap();
     assert_eq!(

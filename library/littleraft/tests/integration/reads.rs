@@ -150,7 +150,8 @@ fn lease_read_needs_no_round_trip() {
     };
     let leases = |builder: Builder<Journal>| {
         builder.timing(slow).config(test_config(|config| {
-            (config.lease_duration, config.clock_drift) = (Some(longest), drift)
+            config.lease_duration = Some(longest);
+            config.clock_drift = drift;
         }))
     };
     let mut cluster = Journals::with(3, leases);

@@ -25,7 +25,8 @@ use crate::common::{
 /// Starts a replica that takes frequent snapshots.
 fn start_with<M: RawStateMachine>(hosts: &Hosts, builder: Builder<M>, machine: M) -> Replica<M> {
     let builder = builder.config(test_config(|config| {
-        (config.snapshot_entries, config.retained_entries) = (20, Some(20))
+        config.snapshot_entries = 20;
+        config.retained_entries = Some(20);
     }));
     hosts.track(builder.start_any(prepared(machine)).unwrap())
 }
@@ -68,7 +69,7 @@ fn survivor_continues_alone_and_rejects_old_members() {
 
     // Inspecting the survivor changes nothing, so it can be repeated.
     let survivor = inspect_cluster(hosts.data(1)).expect("inspection should succeed");
-    assert_eq!(inspect_cluster(hosts.data(1)).expect("again"), survivor);
+    assert_eq!(inspect_cluster(hosts.data(1)).unwrap(), survivor);
     assert_eq!(survivor.replica, ReplicaId(1));
     assert_eq!(survivor.cluster, old_cluster);
     assert_eq!(survivor.membership.voters().count(), 3);
@@ -124,7 +125,6 @@ fn survivor_continues_alone_and_rejects_old_members() {
     stop(old_members);
 
     // A new member can join as usual, and so can an old member whose data directory was wiped.
-
     let mut joined = Vec::new();
     for id in [4, 2] {
         if id == 2 {
@@ -250,7 +250,7 @@ fn recovery_uses_received_snapshot_ahead_of_log() {
 #[test]
 fn durable_state_machine_resumes_with_new_membership() {
     let hosts = Hosts::new();
-    let disks = [(); 3].map(|()| Disk::default());
+    let disks: [Disk; 3] = Default::default();
     let start = |id: u64| {
         let machine = Counter::open(&disks[id as usize - 1]);
         start_with(&hosts, hosts.initial(id, 3), machine)
@@ -261,8 +261,8 @@ fn durable_state_machine_resumes_with_new_membership() {
         assert_eq!(wait(cluster[2].propose("+1".into())), Ok(total));
     }
     stop(cluster);
-    let (count, position, _) = disks[2].at();
-    assert!(count > 0 && position.index > 0);
+    let record = disks[2].load();
+    assert!(record.count > 0 && record.position.index > 0);
 
     // If the log cannot continue from the state machine's position, recovery fails without changing
     // anything.
@@ -272,7 +272,7 @@ fn durable_state_machine_resumes_with_new_membership() {
     let error = error.expect_err("recovery should fail").to_string();
     let message = format!("the state machine is at {beyond}, which does not match");
     assert!(error.contains(&message), "{error}");
-    assert_eq!(inspect_cluster(hosts.data(3)).expect("again"), survivor);
+    assert_eq!(inspect_cluster(hosts.data(3)).unwrap(), survivor);
 
     let recovery = accept()
         .machine(&Counter::open(&disks[2]))
@@ -288,9 +288,9 @@ fn durable_state_machine_resumes_with_new_membership() {
         "no command should be applied twice"
     );
     stop([third]);
-    let (count, _, library) = disks[2].at();
-    assert_eq!(count, 72);
-    let base = SnapshotMeta::decode(&mut Bytes::clone(&library.0))
+    let record = disks[2].load();
+    assert_eq!(record.count, 72);
+    let base = SnapshotMeta::decode(&mut Bytes::clone(&record.library.0))
         .expect("library state should start with snapshot metadata");
     let ids: Vec<ReplicaId> = base.membership.voters().collect();
     assert_eq!(ids, [ReplicaId(3)]);
@@ -355,7 +355,7 @@ fn old_snapshot_does_not_excuse_a_state_machine_ahead_of_the_log() {
     assert_eq!(wait(cluster[2].propose("first".into())), Ok(1));
     wait(cluster[2].take_snapshot()).expect("snapshot should succeed");
     stop(cluster);
-    let last = inspect_cluster(hosts.data(3)).expect("inspects").last;
+    let last = inspect_cluster(hosts.data(3)).unwrap().last;
     let ahead = accept().machine(&counter_at(LogId::new(last.index + 1, last.term)));
     let error = recover_cluster(hosts.data(3), &ahead).expect_err("recovery should fail");
     assert!(
@@ -370,10 +370,13 @@ fn recovery_does_not_repeat_commands_that_the_store_has_stored() {
     let hosts = Hosts::new();
     let replicas = hosts.start_three_stores(|builder| builder);
     let committed = wait(replicas[0].read(|store| store.current.clone())).unwrap();
-    (101..=102).for_each(|sum| assert_eq!(wait(replicas[0].propose(1)), Ok(sum)));
+    for sum in 101..=102 {
+        assert_eq!(wait(replicas[0].propose(1)), Ok(sum));
+    }
     stop(replicas);
     let mut store = hosts.open_store(1, Mode::PerCommand);
-    (store.current.position, store.current.library) = (committed.position, committed.library);
+    store.current.position = committed.position;
+    store.current.library = committed.library;
     store.write().unwrap();
 
     let first_command = (Encoding::MESSAGE_PACK.encode)(&500_u64).unwrap();
@@ -392,13 +395,16 @@ fn recovery_rejects_a_store_that_is_ahead_of_the_log() {
     stop(hosts.start_three_stores(|builder| builder));
     copy_dir(&hosts.volume(1), &hosts.volume(4));
     let replicas = [1, 2, 3].map(|id| hosts.start_store(hosts.initial(id, 3)));
-    (101..=102).for_each(|sum| assert_eq!(wait(replicas[0].propose(1)), Ok(sum)));
+    for sum in 101..=102 {
+        assert_eq!(wait(replicas[0].propose(1)), Ok(sum));
+    }
     stop(replicas);
 
     // The copy has the old log and the old commit, but has stored the new commands.
     let newest = hosts.open_store(1, Mode::PerCommand).current;
     let mut store = hosts.open_store(4, Mode::PerCommand);
-    (store.current.total, store.current.applied) = (newest.total, newest.applied);
+    store.current.total = newest.total;
+    store.current.applied = newest.applied;
     store.write().unwrap();
     let survivor = inspect_cluster(hosts.data(4)).unwrap();
     let error = recover_cluster(hosts.data(4), &accept().machine(&store)).unwrap_err();

@@ -127,9 +127,9 @@ fn two_corrupt_members_keep_their_data() {
     // Each reports the reply of only one peer.
     await_rejection(&second, &JoinRejection::Repairing);
     await_rejection(&third, &JoinRejection::Repairing);
-    [2, 3]
-        .into_iter()
-        .for_each(|host| hosts.assert_data_is_kept(host));
+    for host in [2, 3] {
+        hosts.assert_data_is_kept(host);
+    }
 }
 
 /// A bug that reports corruption everywhere has the same effect.
@@ -137,7 +137,9 @@ fn two_corrupt_members_keep_their_data() {
 fn corruption_on_all_members_erases_nothing() {
     let hosts = Hosts::new();
     stop(hosts.start_three());
-    (1..=3).for_each(|host| hosts.corrupt_log(host));
+    for host in 1..=3 {
+        hosts.corrupt_log(host);
+    }
     let replicas = [1, 2, 3].map(|id| restart(&hosts, id));
     for replica in &replicas {
         await_rejection(replica, &JoinRejection::Repairing);
@@ -145,7 +147,9 @@ fn corruption_on_all_members_erases_nothing() {
     stop(replicas);
 
     // Flipping the same bit again makes the logs intact.
-    (1..=3).for_each(|host| hosts.corrupt_log(host));
+    for host in 1..=3 {
+        hosts.corrupt_log(host);
+    }
     for replica in [1, 2, 3].map(|id| restart(&hosts, id)) {
         assert_eq!(commands(&replica), [FIRST]);
         assert_eq!(replica.status().repair, None);
@@ -219,7 +223,9 @@ fn repeated_repair_backs_off() {
     // Just below the daily limit, the backoff is almost a minute.
     let repairer = Repairer::new(hosts.data(3));
     let mut file = repairer.member_file().unwrap().unwrap();
-    (0..99).for_each(|_| file.begin_repair("a test".into(), now, Some("corrupt/0".into())));
+    for _ in 0..99 {
+        file.begin_repair("a test".into(), now, Some("corrupt/0".into()));
+    }
     let identity = file.identity;
     let members = file.members.clone();
     MemberFileWriter::new(repairer, identity, Some(file)).update(members, now);
@@ -286,7 +292,9 @@ fn repair_leaves_no_state_from_older_snapshot() {
     wait(third.take_snapshot()).unwrap();
     let oldest = hosts.snapshots(3).remove(0);
     let bytes = fs::read(&oldest).unwrap();
-    (0..3).for_each(|_| compact(&third));
+    for _ in 0..3 {
+        compact(&third);
+    }
     stop([third]);
     hosts
         .snapshots(3)

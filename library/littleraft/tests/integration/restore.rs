@@ -62,7 +62,9 @@ fn restored_state_reaches_initial_and_new_members() {
 fn restored_founder_sends_the_backup_to_empty_members() {
     let hosts = Hosts::new();
     stop(hosts.start_three_stores(|builder| with_token(builder, TOKEN)));
-    (1..=3).for_each(|host| hosts.delete_data(host));
+    for host in 1..=3 {
+        hosts.delete_data(host);
+    }
     let [second, third] = [2, 3].map(|id| start(&hosts, id));
     let former = JoinError::FormerMembers(vec![1.into()], hosts.member_file(2));
     await_joining(&second, &former);

@@ -62,7 +62,9 @@ fn state_of_constant_size_never_fills_the_disk() {
         let hosts = Hosts::new();
         let disk = FaultyDisk::limited(hosts.data(1), capacity);
         let replica = start_values(&hosts, &disk);
-        (0..2 * capacity / VALUE_BYTES).for_each(|number| put(&replica, number % keys));
+        for number in 0..2 * capacity / VALUE_BYTES {
+            put(&replica, number % keys);
+        }
         stop([replica]);
         assert_eq!(
             read(&start_values(&hosts, &disk), |values| values.0.len() as u64),
@@ -92,7 +94,9 @@ fn write_that_finds_the_disk_full_frees_space() {
     let hosts = Hosts::new();
     let disk = FaultyDisk::limited(hosts.data(1), 100 * MIB);
     let replica = start_values(&hosts, &disk);
-    (0..40).for_each(|_| put(&replica, 0));
+    for _ in 0..40 {
+        put(&replica, 0);
+    }
     wait(replica.take_snapshot()).unwrap();
     disk.fill();
     // The command exceeds the preallocated segments, so nothing is applied before it.
@@ -115,7 +119,10 @@ fn durable_state_is_synced_before_its_log_fills_the_disk() {
     };
     let replica = start();
     let write = || until_some("disk space", || wait(replica.propose(value().into())).ok());
-    let count = (0..200).fold(0, |_, _| write());
+    let mut count = 0;
+    for _ in 0..200 {
+        count = write();
+    }
     stop([replica]);
     assert_eq!(read(&start(), |counter| counter.count), count);
 }

@@ -44,7 +44,7 @@ fn snapshot_transfer_resumes_under_new_leader() {
 #[test]
 fn streamed_snapshot_transfer_resumes() {
     let cluster = ProxiedCluster::new();
-    let disks = [(); 3].map(|()| Disk::default());
+    let disks: [Disk; 3] = Default::default();
     let machine = |id: u64| Counter {
         padding: STATE_BYTES as usize,
         ..Counter::open(&disks[id as usize - 1])

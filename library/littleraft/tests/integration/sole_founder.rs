@@ -143,9 +143,11 @@ fn import_waits_until_the_old_members_have_stopped() {
     let is_pinged = Arc::new(AtomicBool::new(false));
     let flag = is_pinged.clone();
     let check = move || {
-        flag.load(Ordering::SeqCst)
-            .then_some(())
-            .ok_or(String::new())
+        if flag.load(Ordering::SeqCst) {
+            Ok(())
+        } else {
+            Err(String::new())
+        }
     };
     let builder = hosts.initial(1, 1).import().before_bootstrap(check);
     let first = hosts.track(builder.start(backup).unwrap());

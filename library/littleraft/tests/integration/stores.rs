@@ -79,10 +79,11 @@ fn store_that_never_syncs_is_reported() {
         .try_start_store(hosts.initial(1, 1), Mode::NeverSyncs)
         .unwrap();
     let error = until_some("the report", || {
-        let proposals = Vec::from_iter((0..10_000).map(|_| replica.propose(1)));
-        proposals
-            .into_iter()
-            .for_each(|pending| drop(wait(pending)));
+        let proposals: Vec<_> = (0..10_000).map(|_| replica.propose(1)).collect();
+        for proposal in proposals {
+            // Only the growth of the log matters.
+            let _ = wait(proposal);
+        }
         replica.status().snapshot_error
     });
     assert!(error.contains("DurableStateMachine::sync"), "{error}");

@@ -234,7 +234,9 @@ fn abandoned_pending_does_not_delay_others() {
 /// Bootstraps a cluster of three, and restarts only its first member, on this transport.
 fn restart_without_peers(transport: impl Cluster) -> Replica<Journal> {
     let mut cluster = Journals::stopped(MemoryCluster::new(), 3).started(|builder| builder);
-    (1..=3).for_each(|id| cluster.kill(id));
+    for id in 1..=3 {
+        cluster.kill(id);
+    }
     let builder = cluster.builder(1).cluster(transport);
     builder
         .start(Journal::default)
@@ -335,7 +337,7 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
     let mut request = messages
         .recv_timeout(TIMEOUT)
         .expect("replica should contact its peers");
-    (request.from, request.to) = (request.to, request.from);
+    std::mem::swap(&mut request.from, &mut request.to);
     armed.store(true, Ordering::SeqCst);
     let inbox = inbox.lock().take().expect("transport should be started");
     inbox.deliver(request);
@@ -349,10 +351,12 @@ fn panic_in_send_stops_replica_without_reaching_callers() {
     assert_eq!(wait(cluster.at(1).propose("on".into())), Ok(1));
 }
 
+type RpcIds = Arc<Mutex<BTreeMap<ReplicaId, Vec<u64>>>>;
+
 /// A transport that records the sequence number of every outgoing append, by recipient.
 struct Recording {
     link: Box<dyn Cluster>,
-    numbers: Arc<Mutex<BTreeMap<ReplicaId, Vec<u64>>>>,
+    numbers: RpcIds,
 }
 
 impl Cluster for Recording {
@@ -379,7 +383,7 @@ impl Cluster for Recording {
 #[test]
 fn messages_are_sent_in_order() {
     let mut cluster = Journals::stopped(MemoryCluster::new(), 3);
-    let all = [(); 3].map(|()| Arc::new(Mutex::new(BTreeMap::new())));
+    let all: [RpcIds; 3] = Default::default();
     for (id, numbers) in (1..=3).zip(&all) {
         let hub = cluster.hub.clone();
         cluster.start_with(id, Journal::default(), |builder| {

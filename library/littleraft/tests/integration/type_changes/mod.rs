@@ -243,7 +243,7 @@ struct Cluster {
 impl Cluster {
     fn new(takes_snapshots: bool) -> Self {
         Self {
-            disks: [(); 3].map(|()| MemoryDisk::new()),
+            disks: Default::default(),
             takes_snapshots,
             amounts: Vec::new(),
             last_index: 0,
@@ -325,7 +325,7 @@ impl Cluster {
             })?;
             let state = replica.read_stale(|account| {
                 let amounts = account.deposits.iter().map(|deposit| deposit.amount());
-                (account.balance, Vec::from_iter(amounts))
+                (account.balance, amounts.collect::<Vec<u64>>())
             });
             let balance = FIRST_BALANCE + self.amounts.iter().sum::<u64>();
             assert_eq!(wait(state).unwrap().value, (balance, self.amounts.clone()));
