@@ -26,10 +26,10 @@ fn replica(replica: &ReplicaView) -> Value {
         "term": replica.term,
         "vote": replica.vote,
         "isDiskHung": replica.is_disk_hung,
-        "snapshot": replica.snapshot,
+        "snapshot": replica.snapshot_index,
         "entries": Vec::from_iter(replica.entries.iter().map(entry)),
         "log": {
-            "written": replica.snapshot + replica.entries.len() as u64,
+            "written": replica.snapshot_index + replica.entries.len() as u64,
             "flushed": replica.durable,
             "committed": replica.committed,
             "applied": replica.applied,

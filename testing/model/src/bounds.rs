@@ -78,11 +78,11 @@ impl fmt::Display for Bounds {
             ("compactions", self.compactions),
             ("slips", self.slips),
         ];
-        let some = counts.iter().filter(|(_, count)| *count > 0);
-        let some: Vec<String> = some
-            .map(|(what, count)| format!("{what} {count}"))
+        let allowed = counts.iter().filter(|(_, count)| *count > 0);
+        let allowed: Vec<String> = allowed
+            .map(|(event, count)| format!("{event} {count}"))
             .collect();
-        f.write_str(&some.join(", "))
+        f.write_str(&allowed.join(", "))
     }
 }
 

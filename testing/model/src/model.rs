@@ -323,7 +323,7 @@ impl State {
 
     fn time_out(&mut self, id: ReplicaId, slow: Option<ReplicaId>) {
         let server_state = self.replica(id).raft.state();
-        let wait = self.replica(id).wait();
+        let wait = self.replica(id).nanos_until_deadline();
         match server_state {
             ServerState::Leader => self.budget.heartbeats -= 1,
             _ => self.budget.timeouts -= 1,
@@ -413,7 +413,10 @@ impl Model for Cluster {
             if self.may_time_out(state, id) {
                 actions.push(Action::Timeout(id));
             }
-            if self.may_time_out(state, id) && budget.slips > 0 && state.replica(id).wait() > 0 {
+            if self.may_time_out(state, id)
+                && budget.slips > 0
+                && state.replica(id).nanos_until_deadline() > 0
+            {
                 let others = IDS.into_iter().filter(|other| *other != id);
                 actions.extend(others.map(|slow| Action::TimeoutWhileSlow(id, slow)));
             }

@@ -216,7 +216,7 @@ impl Replica {
     }
 
     /// Returns the time until the replica's deadline, in nanoseconds.
-    pub(crate) fn wait(&self) -> u64 {
+    pub(crate) fn nanos_until_deadline(&self) -> u64 {
         let deadline = self.raft.deadline();
         deadline.map_or(u64::MAX, |at| at.saturating_sub(self.clock))
     }

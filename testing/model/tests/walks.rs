@@ -5,7 +5,7 @@ use std::time::Duration;
 use littleraft_model::{Bounds, Cluster, Search, Setting, search};
 
 /// Explores the setting with the small bounds at index `number`.
-fn walk(setting: Setting, number: usize) -> Search {
+fn explore(setting: Setting, number: usize) -> Search {
     let cluster = Cluster {
         setting,
         bounds: setting.small()[number],
@@ -15,8 +15,8 @@ fn walk(setting: Setting, number: usize) -> Search {
 
 #[test]
 fn search_is_complete_and_deterministic() {
-    let one = walk(Setting::Members, 0);
-    let other = walk(Setting::Members, 0);
+    let one = explore(Setting::Members, 0);
+    let other = explore(Setting::Members, 0);
     assert_eq!(one.violation, None);
     assert!(one.is_complete);
     assert_eq!((one.states, one.unique), (other.states, other.unique));
@@ -25,14 +25,14 @@ fn search_is_complete_and_deterministic() {
 
 #[test]
 fn invariants_hold_when_a_crash_loses_unsynced_writes() {
-    let found = walk(Setting::Replication, 2);
+    let found = explore(Setting::Replication, 2);
     assert!(found.violation.is_none() && found.is_complete);
     assert!(found.reached.contains(&"a command is committed"));
 }
 
 #[test]
 fn invariants_hold_while_a_wiped_voter_is_replaced() {
-    let found = walk(Setting::Wiped, 0);
+    let found = explore(Setting::Wiped, 0);
     assert!(found.violation.is_none() && found.is_complete);
     assert!(found.reached.contains(&"a wiped voter is replaced"));
 }
@@ -41,7 +41,7 @@ fn invariants_hold_while_a_wiped_voter_is_replaced() {
 /// model's clocks do drift.
 #[test]
 fn lease_read_is_stale_only_beyond_the_drift_bound() {
-    let walk = |slips| {
+    let explore = |slips| {
         let cluster = Cluster {
             setting: Setting::Leases,
             bounds: Bounds {
@@ -51,9 +51,9 @@ fn lease_read_is_stale_only_beyond_the_drift_bound() {
         };
         search(cluster, 1, Duration::from_secs(300))
     };
-    let stated = walk(1);
+    let stated = explore(1);
     assert!(stated.violation.is_none() && stated.is_complete);
     assert!(stated.reached.contains(&"a lease answers a read"));
-    let violation = walk(4).violation.map(|(invariant, _)| invariant);
+    let violation = explore(4).violation.map(|(invariant, _)| invariant);
     assert_eq!(violation, Some("freshness of reads"));
 }

@@ -87,7 +87,7 @@ use littleraft_core::{
     Change, Input, LogId, MemberId, Message, Proposal, ReplicaId, State, Timing,
 };
 
-use crate::parse::{Words, altered, change, number, time};
+use crate::parse::{Words, change, number, time, with_overrides};
 use crate::transcript;
 use crate::world::{Verbosity, World};
 
@@ -178,7 +178,7 @@ impl World {
             "deliver" if line == "deliver all until idle" => self.until_idle(Self::deliver_pending),
             "deliver" => {
                 for message in self.take(&words) {
-                    self.deliver(words.link().1, altered(message, &words));
+                    self.deliver(words.link().1, with_overrides(message, &words));
                 }
             }
             "drop" => drop(self.take(&words)),
@@ -197,7 +197,7 @@ impl World {
             }
             "replay" => {
                 for message in self.copies[words.word(1)].clone() {
-                    self.deliver(message.to.replica.0, altered(message, &words));
+                    self.deliver(message.to.replica.0, with_overrides(message, &words));
                 }
             }
             "synced" => {

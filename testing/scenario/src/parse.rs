@@ -148,7 +148,7 @@ pub fn entry(index: u64, term: u64) -> Entry {
     }
 }
 
-pub fn altered(mut message: Message, words: &Words<'_>) -> Message {
+pub fn with_overrides(mut message: Message, words: &Words<'_>) -> Message {
     let set = |field: &mut u64, name| *field = words.number(name).unwrap_or(*field);
     set(&mut message.cluster, "cluster");
     set(&mut message.from.replica.0, "from");

@@ -105,15 +105,15 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
                 "AppendEntries {entries} after {}, committed {}{compact_to}{}",
                 append.prev_log,
                 append.leader_commit,
-                rounds.print(append.header.read_round)
+                rounds.label(append.header.read_round)
             )
         }
         Body::Heartbeat(heartbeat) => {
-            let round = rounds.print(heartbeat.header.read_round);
+            let round = rounds.label(heartbeat.header.read_round);
             format!("Heartbeat, committed {}{round}", heartbeat.leader_commit)
         }
         Body::AppendEntriesReply(reply) => {
-            let round = rounds.print(reply.request.read_round);
+            let round = rounds.label(reply.request.read_round);
             match reply.outcome {
                 AppendOutcome::Matched(index) => format!("AppendEntries ok up to {index}{round}"),
                 AppendOutcome::Rejected {

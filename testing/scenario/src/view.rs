@@ -21,7 +21,7 @@ pub struct ReplicaView {
     /// The candidate that has received the replica's vote in the current term.
     pub vote: Option<u64>,
     /// The index of the last entry in the snapshot, or zero.
-    pub snapshot: u64,
+    pub snapshot_index: u64,
     /// The entries after the snapshot.
     pub entries: Vec<EntryView>,
     /// The index of the last durable entry.
@@ -90,7 +90,7 @@ fn replica(id: u64, host: &Host) -> ReplicaView {
         is_disk_hung: host.is_disk_hung,
         term: raft.map_or(disk.hard_state.current_term, Raft::term),
         vote: disk.hard_state.voted_for.map(|vote| vote.replica.0),
-        snapshot: disk.base.position.index,
+        snapshot_index: disk.base.position.index,
         entries: disk.entries.iter().map(entry).collect(),
         durable: raft.map_or(last, Raft::durable_index),
         committed: raft.map_or(disk.hard_state.commit_index.min(last), Raft::commit_index),

@@ -27,7 +27,7 @@ pub enum Verbosity {
 pub struct Rounds(Vec<ReadRound>);
 
 impl Rounds {
-    pub fn print(&mut self, round: ReadRound) -> String {
+    pub fn label(&mut self, round: ReadRound) -> String {
         if round == ReadRound::default() {
             return String::new();
         }

@@ -47,7 +47,7 @@ impl Corruption {
     /// Returns `None` if the file has no such part.
     pub(crate) fn inject(self, disk: &SimDisk, path: &Path, random: &mut Random) -> Option<usize> {
         if self == Self::Gone {
-            disk.lose(path);
+            disk.delete(path);
             return Some(0);
         }
         disk.change(path, |bytes| {

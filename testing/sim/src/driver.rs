@@ -62,8 +62,11 @@ pub(crate) fn step(world: &mut World<'_, impl Simulated>) -> Result<(), Violatio
 
 fn dispatch(world: &mut World<'_, impl Simulated>, event: SimEvent) {
     match event {
-        SimEvent::Run { id, start, .. } | SimEvent::Wake { id, start }
-            if !world.hosts[&id].has_process(start) => {}
+        SimEvent::Run {
+            id, incarnation, ..
+        }
+        | SimEvent::Wake { id, incarnation }
+            if !world.hosts[&id].has_process(incarnation) => {}
         SimEvent::Run { id, task, .. } => {
             world.run_task(id, task);
             world.schedule(id);
@@ -102,8 +105,8 @@ fn check_results(world: &mut World<'_, impl Simulated>) -> Result<(), Violation>
     world.clients.poll();
     let mut reached = std::mem::take(&mut world.clients.reached);
     reached.append(&mut world.ledger.lock().reached);
-    for what in reached.into_iter().chain(world.checks.reached()) {
-        world.reach(what);
+    for point in reached.into_iter().chain(world.checks.take_reached()) {
+        world.reach(point);
     }
     check_errors(world);
     poll_changes(world);
@@ -135,10 +138,12 @@ fn log(world: &mut World<'_, impl Simulated>, event: &SimEvent) {
     match event {
         SimEvent::Run { id, task, .. } => {
             let kind = task.kind;
-            journal.count(now, [*id, kind as u64, 0], format_args!("{id} {kind:?}"));
+            journal.log_frequent(now, [*id, kind as u64, 0], format_args!("{id} {kind:?}"));
         }
-        SimEvent::Wake { id, .. } => journal.count(now, [*id, 0, 1], format_args!("{id} wakes up")),
-        SimEvent::EndFaults(id) => journal.note(now, format_args!("{id} is repaired")),
+        SimEvent::Wake { id, .. } => {
+            journal.log_frequent(now, [*id, 0, 1], format_args!("{id} wakes up"))
+        }
+        SimEvent::EndFaults(id) => journal.log(now, format_args!("{id} is repaired")),
         _ => {}
     }
 }

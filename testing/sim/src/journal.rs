@@ -32,19 +32,19 @@ impl Journal {
     }
 
     /// Logs an event at time `at`, in simulated nanoseconds.
-    pub(crate) fn note(&mut self, at: u64, what: fmt::Arguments<'_>) {
+    pub(crate) fn log(&mut self, at: u64, text: fmt::Arguments<'_>) {
         self.lines += 1;
         self.line.clear();
-        write!(self.line, "{what}").expect("writing to a string should not fail");
+        write!(self.line, "{text}").expect("writing to a string should not fail");
         self.hash = hash(self.hash ^ at, self.line.as_bytes());
         if self.is_printing {
-            println!("{:>12.6} {what}", at as f64 / 1e9);
+            println!("{:>12.6} {text}", at as f64 / 1e9);
         }
     }
 
     /// Logs an event that is important enough to appear in the report of a violation.
     pub(crate) fn highlight(&mut self, at: u64, text: &str) {
-        self.note(at, format_args!("{text}"));
+        self.log(at, format_args!("{text}"));
         self.highlights
             .push(format!("{:>6} ms  {text}", at / MILLI));
     }
@@ -54,29 +54,29 @@ impl Journal {
     }
 
     /// Logs a frequent event. For speed, `numbers` is hashed instead of the text.
-    pub(crate) fn count(&mut self, at: u64, numbers: [u64; 3], what: fmt::Arguments<'_>) {
+    pub(crate) fn log_frequent(&mut self, at: u64, numbers: [u64; 3], text: fmt::Arguments<'_>) {
         self.lines += 1;
         self.hash = numbers
             .into_iter()
             .fold(mix(self.hash ^ at), |hash, number| mix(hash ^ number));
-        self.detail(at, what);
+        self.print_detail(at, text);
     }
 
     /// Logs the delivery of a message.
-    pub(crate) fn received(&mut self, at: u64, message: &Message, bytes: &[u8]) {
+    pub(crate) fn log_message(&mut self, at: u64, message: &Message, bytes: &[u8]) {
         let from = message.from.replica;
         let to = message.to.replica;
         let term = message.term;
         let digest = hash(0, bytes);
-        let what = format_args!("{to} receives from {from} in term {term}: {digest:x}");
-        self.count(at, [to.0, from.0, digest], what);
-        self.detail(at, format_args!("{:?}", message.body));
+        let text = format_args!("{to} receives from {from} in term {term}: {digest:x}");
+        self.log_frequent(at, [to.0, from.0, digest], text);
+        self.print_detail(at, format_args!("{:?}", message.body));
     }
 
     /// Prints details that are not part of the log.
-    pub(crate) fn detail(&self, at: u64, what: fmt::Arguments<'_>) {
+    pub(crate) fn print_detail(&self, at: u64, text: fmt::Arguments<'_>) {
         if self.is_printing {
-            println!("{:>12.6}     {what}", at as f64 / 1e9);
+            println!("{:>12.6}     {text}", at as f64 / 1e9);
         }
     }
 

@@ -49,9 +49,9 @@ fn failure(report: &Report, arguments: &Arguments) {
         let seed = failed.seed;
         let seconds = failed.virtual_nanos as f64 / 1e9;
         let invariant = failed.invariant;
-        let what = &failed.what;
+        let description = &failed.description;
         let command = arguments.repro_command(seed, &failed.options);
-        eprintln!("seed {seed}, after {seconds:.3} s: {invariant}: {what}");
+        eprintln!("seed {seed}, after {seconds:.3} s: {invariant}: {description}");
         eprintln!("Reproduce it with: {command} --trace");
     }
 }

@@ -11,12 +11,12 @@ pub struct Violation {
     /// The name of the invariant.
     pub invariant: &'static str,
     /// A description of the violation.
-    pub what: String,
+    pub description: String,
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.invariant, self.what)
+        write!(f, "{}: {}", self.invariant, self.description)
     }
 }
 
@@ -24,14 +24,14 @@ impl fmt::Display for Violation {
 pub(crate) fn ensure(
     holds: bool,
     invariant: &'static str,
-    what: impl FnOnce() -> String,
+    description: impl FnOnce() -> String,
 ) -> Result<(), Violation> {
     if holds {
         return Ok(());
     }
     Err(Violation {
         invariant,
-        what: what(),
+        description: description(),
     })
 }
 

@@ -283,7 +283,7 @@ impl LeaderTasks for Leases {
         let encoded = ends.map(|(id, (end, _))| (id as u64, encode(end).into()));
         encoded.collect()
     }
-    fn ended(&mut self, number: u64, outcome: Result<(), ProposeError>) {
+    fn handle_outcome(&mut self, number: u64, outcome: Result<(), ProposeError>) {
         let lessor = self
             .lessor
             .as_ref()
@@ -291,7 +291,7 @@ impl LeaderTasks for Leases {
         // If the revocation was rejected, the lease becomes due again.
         drop(lessor.handle_outcome(number as i64, outcome));
     }
-    fn left(&self) -> Option<String> {
+    fn unfinished_work(&self) -> Option<String> {
         let remaining = self.reader.leases();
         (!remaining.is_empty()).then(|| format!("the leases {remaining:?} never expired"))
     }

@@ -45,12 +45,12 @@ pub(super) fn check<C: Cluster>(
 
     let joiner = builder(3).join([addresses[0]]).address(addresses[2]);
     let third = start(joiner, JOINS)?;
-    await_vote(&third, JOINS)?;
+    wait_until_voter(&third, JOINS)?;
 
     let stopped = second.stop().wait();
     stopped.map_err(|reason| violation(REJOINS, reason))?;
     let second = start(builder(2).members(members), REJOINS)?;
-    await_vote(&second, REJOINS)?;
+    wait_until_voter(&second, REJOINS)?;
     for replica in [first, second, third] {
         let stopped = replica.stop().wait();
         stopped.map_err(|reason| violation(REJOINS, reason))?;
@@ -68,7 +68,7 @@ fn start(
 }
 
 /// Waits until the replica has caught up and is a voter.
-fn await_vote(replica: &Replica<Buffer>, requirement: &'static str) -> Result<(), Violation> {
+fn wait_until_voter(replica: &Replica<Buffer>, requirement: &'static str) -> Result<(), Violation> {
     retry(requirement, || {
         let read = replica.read(|_| ()).wait();
         read.map_err(|error| error.to_string())?;

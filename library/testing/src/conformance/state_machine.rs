@@ -79,7 +79,7 @@ where
         }
         if let Some(encoding) = M::RESPONSE_ENCODING {
             let decoded = (encoding.encode)(&response).and_then(|bytes| (encoding.decode)(&bytes));
-            let decoded = decoded.map_err(|error| step.failed(RESPONSES, error))?;
+            let decoded = decoded.map_err(|error| step.violation(RESPONSES, error))?;
             step.compare(RESPONSES, "responses", &response, &decoded)?;
         }
     }
@@ -127,7 +127,7 @@ where
         let step = Step::new::<M>(number, &command)?;
         let reopen = |machine: M, requirement| {
             drop(machine);
-            open(&dir).map_err(|error| step.failed(requirement, error))
+            open(&dir).map_err(|error| step.violation(requirement, error))
         };
         step.apply_command(&mut machine, COMMANDS)?;
         machine = reopen(machine, UNCOMMITTED)?;
@@ -139,7 +139,7 @@ where
         step.apply(&mut other, COMMANDS)?;
 
         let synced = machine.sync();
-        synced.map_err(|error| step.failed(DURABLE, error))?;
+        synced.map_err(|error| step.violation(DURABLE, error))?;
         let committed = step.committed();
         step.compare(DURABLE, "commits", &committed, &machine.last_persisted())?;
         machine = reopen(machine, DURABLE)?;
@@ -206,7 +206,7 @@ impl Step {
     ) -> Result<M::Response, Violation> {
         let command = (M::COMMAND_ENCODING.decode)(&self.command);
         let response = command.and_then(|command| machine.apply(command, &self.context));
-        response.map_err(|error| self.failed(requirement, error))
+        response.map_err(|error| self.violation(requirement, error))
     }
 
     /// Commits the applied command, and then fires the timer if it is due.
@@ -239,10 +239,10 @@ impl Step {
     ) -> Result<(), Violation> {
         let (position, library) = self.committed();
         M::Kind::commit(machine, position, &library)
-            .map_err(|error| self.failed(requirement, error))
+            .map_err(|error| self.violation(requirement, error))
     }
 
-    fn failed(&self, requirement: &'static str, error: io::Error) -> Violation {
+    fn violation(&self, requirement: &'static str, error: io::Error) -> Violation {
         violation(
             requirement,
             format!("command {} failed: {error}", self.number),

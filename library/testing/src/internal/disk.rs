@@ -219,7 +219,7 @@ impl SimDisk {
     }
 
     /// Removes a file directly, bypassing fault injection. Open handles remain valid.
-    pub fn lose(&self, path: &Path) {
+    pub fn delete(&self, path: &Path) {
         let mut state = self.state();
         state.live.remove(path);
         state.durable.remove(path);
@@ -286,7 +286,7 @@ impl SimDisk {
     }
 
     /// Returns whether a read has failed since the last call.
-    pub fn has_failed_to_read(&self) -> bool {
+    pub fn take_read_failure(&self) -> bool {
         mem::take(&mut self.state().has_failed_to_read)
     }
 

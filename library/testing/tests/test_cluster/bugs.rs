@@ -54,7 +54,7 @@ async fn retry_without_a_session_charges_twice() {
     charge(true).await;
 }
 
-async fn decide(is_linearizable: bool) {
+async fn read_after_write(is_linearizable: bool) {
     let test = with_seeds(counters()).run(async |cluster| {
         cluster.inject_faults();
         let mut acknowledged = 0;
@@ -81,8 +81,8 @@ async fn decide(is_linearizable: bool) {
 
 #[tokio::test(start_paused = true)]
 async fn stale_read_misses_a_write() {
-    assert_fails(decide(false), "missed a write").await;
-    decide(true).await;
+    assert_fails(read_after_write(false), "missed a write").await;
+    read_after_write(true).await;
 }
 
 /// The numbers of the invoices that have been issued.
@@ -128,7 +128,7 @@ async fn run_leader_task(is_fenced: bool) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unfenced_leader_task_is_not_alone() {
+async fn unfenced_leader_task_issues_duplicates() {
     assert_fails(run_leader_task(false), "duplicate invoice").await;
     run_leader_task(true).await;
 }

@@ -62,7 +62,7 @@ fn propose_due_commands<M: Simulated>(
         let options = ProposeOptions::new().in_term(tasks.term());
         let pending = world.with_replica(id, |_, replica| replica.propose_with(command, options));
         if let Some(pending) = pending {
-            tasks.proposed(number, pending);
+            tasks.record_proposal(number, pending);
         }
     }
 }

@@ -153,7 +153,7 @@ pub(crate) fn poll_changes(world: &mut World<'_, impl Simulated>) {
         let Ok(members) = pending.wait() else {
             continue;
         };
-        note_members(world, &members);
+        record_members(world, &members);
         if replaces {
             world.reach("member replaced");
         }
@@ -167,7 +167,7 @@ pub(crate) fn poll_changes(world: &mut World<'_, impl Simulated>) {
     }
 }
 
-fn note_members(world: &mut World<'_, impl Simulated>, now: &Membership) {
+fn record_members(world: &mut World<'_, impl Simulated>, now: &Membership) {
     let is_permanent_learner =
         |member: &Member| member.role == Some(Role::Learner) && !member.promote_when_caught_up;
     let points = [
@@ -182,7 +182,7 @@ fn note_members(world: &mut World<'_, impl Simulated>, now: &Membership) {
         ),
     ];
     let points = points.into_iter().filter(|(is_reached, _)| *is_reached);
-    points.for_each(|(_, what)| world.reach(what));
+    points.for_each(|(_, point)| world.reach(point));
 }
 
 /// Checks all completed transfers. The reported successor must be a different replica that has

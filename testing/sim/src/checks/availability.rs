@@ -49,7 +49,7 @@ impl Checks {
             other.version > committed.version && other.cluster == committed.cluster
         });
         let all = newer.chain([committed.clone()]);
-        all.flat_map(promoted).collect()
+        all.flat_map(with_promotions).collect()
     }
 }
 
@@ -62,7 +62,7 @@ impl ReplicaModel {
 }
 
 /// Returns all memberships that can result from `membership` through automatic promotions.
-fn promoted(membership: Membership) -> Vec<Membership> {
+fn with_promotions(membership: Membership) -> Vec<Membership> {
     let waiting = membership.members.iter();
     let waiting = waiting.filter(|member| member.promote_when_caught_up);
     let waiting: Vec<ReplicaId> = waiting.map(|member| member.id).collect();

@@ -26,7 +26,7 @@ pub(super) struct Changes {
 
 impl Changes {
     /// Records the memberships in the log that a replica starts with.
-    pub(super) fn restored(&mut self, log: &LogImage) {
+    pub(super) fn record_start(&mut self, log: &LogImage) {
         // The first replica to start is the founder.
         if self.committed.is_empty() {
             self.committed.insert(0, log.base.membership.clone());
@@ -52,7 +52,7 @@ impl Changes {
     }
 
     /// Records that this entry is committed. If it is a membership, returns the previous one.
-    pub(super) fn committed(&mut self, position: LogId) -> Option<Membership> {
+    pub(super) fn record_commit(&mut self, position: LogId) -> Option<Membership> {
         let membership = self.seen.get(&position)?.clone();
         let before = self.newest().clone();
         self.committed.insert(position.index, membership);
@@ -66,14 +66,14 @@ impl Changes {
     }
 
     /// Checks one step of a replica. `log` is the replica's log after that step's write.
-    pub(super) fn stepped(
+    pub(super) fn check_step(
         &mut self,
         step: &Step<'_>,
         log: &LogImage,
         committed: &Committed,
     ) -> Result<(), Violation> {
         if let Some(write) = step.write {
-            self.written(step, log, write, committed)?;
+            self.check_write(step, log, write, committed)?;
         }
         let actual = step.raft.membership();
         let expected = log.membership();
@@ -83,7 +83,7 @@ impl Changes {
         })
     }
 
-    fn written(
+    fn check_write(
         &mut self,
         step: &Step<'_>,
         log: &LogImage,
@@ -111,7 +111,7 @@ impl Changes {
                 continue;
             }
             let before = log.change_before(position.index);
-            ensure(committed.has(before), "one change at a time", || {
+            ensure(committed.contains(before), "one change at a time", || {
                 format!("{position} changes the membership at {before}, which is not committed")
             })?;
             ensure(

@@ -37,7 +37,7 @@ impl Committed {
 
     /// Returns whether this position is committed. The position before the first entry always
     /// counts as committed.
-    pub(super) fn has(&self, position: LogId) -> bool {
+    pub(super) fn contains(&self, position: LogId) -> bool {
         let at = position.index.checked_sub(1);
         let known = at.map(|at| self.entries.get(at as usize));
         known.is_none_or(|known| known.is_some_and(|(term, _)| *term == position.term))
@@ -53,7 +53,7 @@ impl Committed {
 
     /// Checks leader completeness: a new leader has all entries that were committed in earlier
     /// terms.
-    pub(super) fn leader_is_complete(&self, step: &Step<'_>) -> Result<(), Violation> {
+    pub(super) fn check_leader_completeness(&self, step: &Step<'_>) -> Result<(), Violation> {
         let raft = step.raft;
         let base = raft.base().index;
         ensure(self.initial == 0 || base > 0, "leader completeness", || {
@@ -79,7 +79,7 @@ impl Committed {
     }
 
     /// Returns the positions of the entries that this replica is the first to commit.
-    pub(super) fn advanced(
+    pub(super) fn check_commits(
         &mut self,
         step: &Step<'_>,
         incarnation: u64,

@@ -52,102 +52,102 @@ pub(super) struct CoveragePoints {
     /// The first candidate of each term.
     candidates: BTreeMap<u64, ReplicaId>,
     /// The coverage points reached since the last call of
-    /// [`Checks::reached`](super::Checks::reached).
+    /// [`Checks::take_reached`](super::Checks::take_reached).
     pub(super) reached: Vec<&'static str>,
 }
 
 impl CoveragePoints {
-    pub(super) fn add(&mut self, holds: bool, what: &'static str) {
-        self.reached.extend(holds.then_some(what));
+    pub(super) fn reach_if(&mut self, holds: bool, point: &'static str) {
+        self.reached.extend(holds.then_some(point));
     }
 
     /// Counts the coverage points of a restart. `logical` is the log before the crash, including
     /// unsynced writes.
-    pub(super) fn started(&mut self, id: ReplicaId, logical: &LogImage, log: &LogImage) {
+    pub(super) fn record_start(&mut self, id: ReplicaId, logical: &LogImage, log: &LogImage) {
         let lost = logical.last() > log.last();
-        self.add(lost, "unsynced writes lost in a crash");
+        self.reach_if(lost, "unsynced writes lost in a crash");
         let seen = self.seen.entry(id).or_default();
         let was_leader = seen.state == Some(State::Leader) && seen.is_joint;
         *seen = Seen {
-            started_in: log.hard.current_term,
-            term: log.hard.current_term,
+            started_in: log.hard_state.current_term,
+            term: log.hard_state.current_term,
             ..Seen::default()
         };
-        self.add(was_leader, "leader lost during joint membership");
+        self.reach_if(was_leader, "leader lost during joint membership");
     }
 
-    pub(super) fn received(&mut self, message: &Message) {
+    pub(super) fn record_message(&mut self, message: &Message) {
         let term = self
             .seen
             .get(&message.to.replica)
             .map_or(0, |seen| seen.term);
-        self.add(message.term < term, "message with a stale term received");
+        self.reach_if(message.term < term, "message with a stale term received");
     }
 
     /// Counts the coverage points of a committed membership.
-    pub(super) fn changed(&mut self, before: &Membership, after: &Membership) {
-        self.add(after.is_joint(), "joint membership committed");
+    pub(super) fn record_change(&mut self, before: &Membership, after: &Membership) {
+        self.reach_if(after.is_joint(), "joint membership committed");
         for member in &before.members {
             let Some((new, next)) = member.replacement.zip(after.member(member.id)) else {
                 continue;
             };
             let is_replaced = new.is_promoted && next.directory_id == Some(new.directory_id);
-            self.add(is_replaced, "directory replaced by joint consensus");
+            self.reach_if(is_replaced, "directory replaced by joint consensus");
             let is_dropped = next.replacement.is_none() && next.directory_id == member.directory_id;
-            self.add(
+            self.reach_if(
                 is_dropped,
                 "replacement dropped after the old directory returned",
             );
         }
     }
 
-    pub(super) fn committed(&mut self, step: &Step<'_>, position: LogId) {
+    pub(super) fn record_commit(&mut self, step: &Step<'_>, position: LogId) {
         if step.raft.state() == State::Leader {
             let is_earlier = position.term < step.raft.term();
-            self.add(is_earlier, "entries from an earlier term committed");
+            self.reach_if(is_earlier, "entries from an earlier term committed");
             let is_voter = step.raft.membership().is_voter(step.id);
-            self.add(!is_voter, "commit by a non-voting leader");
+            self.reach_if(!is_voter, "commit by a non-voting leader");
         }
     }
 
     /// Counts the coverage points of a write. Must be called before the write is added to the log.
-    pub(super) fn written(&mut self, step: &Step<'_>, replica: &ReplicaModel) {
+    pub(super) fn record_write(&mut self, step: &Step<'_>, replica: &ReplicaModel) {
         let (Some(write), log) = (step.write, &replica.logical) else {
             return;
         };
         let durable = replica.durable.log().last();
         let is_syncing = durable != log.last();
-        let changes_term = write.hard_state.current_term > log.hard.current_term;
-        self.add(is_syncing && changes_term, "term change during sync");
+        let changes_term = write.hard_state.current_term > log.hard_state.current_term;
+        self.reach_if(is_syncing && changes_term, "term change during sync");
         let base = write.base.as_ref();
         let is_joint = base.is_some_and(|base| base.membership.is_joint());
-        self.add(is_joint, "snapshot with a joint membership");
+        self.reach_if(is_joint, "snapshot with a joint membership");
         let first = write.entries.first().map(|entry| entry.position.index);
         let Some(first) = first.filter(|first| *first <= log.last().index) else {
             return;
         };
-        self.add(true, "log tail overwritten");
+        self.reach_if(true, "log tail overwritten");
         let has_unsynced = log.last().index > durable.index;
-        self.add(has_unsynced, "entries overwritten during sync");
+        self.reach_if(has_unsynced, "entries overwritten during sync");
         let is_change = log.changes.range(first..).next().is_some();
-        self.add(is_change, "membership entry truncated");
+        self.reach_if(is_change, "membership entry truncated");
     }
 
-    pub(super) fn stepped(&mut self, step: &Step<'_>) {
+    pub(super) fn record_step(&mut self, step: &Step<'_>) {
         let id = step.id;
         let raft = step.raft;
         let before = self.seen.get(&id).copied().unwrap_or_default();
         for message in step.sends {
             match &message.body {
-                Body::TimeoutNow => self.add(true, "TimeoutNow sent"),
+                Body::TimeoutNow => self.reach_if(true, "TimeoutNow sent"),
                 Body::AppendEntriesReply(reply) => {
                     let is_rejected = matches!(reply.outcome, AppendOutcome::Rejected { .. });
-                    self.add(is_rejected, "append rejected");
+                    self.reach_if(is_rejected, "append rejected");
                 }
                 Body::RequestVoteReply(reply) => {
                     let is_restart_term = message.term == before.started_in;
                     let is_vote = reply.vote_granted && reply.kind != VoteKind::PreVote;
-                    self.add(
+                    self.reach_if(
                         is_vote && is_restart_term,
                         "vote granted in the same term after restart",
                     );
@@ -158,17 +158,17 @@ impl CoveragePoints {
         let term = raft.term();
         let state = raft.state();
         let is_deposed = before.state == Some(State::Leader) && state != State::Leader;
-        self.add(
+        self.reach_if(
             is_deposed && term == before.term,
             "leader stepped down without a term change",
         );
-        self.add(
+        self.reach_if(
             is_deposed && before.is_joint,
             "leader lost during joint membership",
         );
         if state == State::Candidate {
             let first = *self.candidates.entry(term).or_insert(id);
-            self.add(first != id, "two candidates in one term");
+            self.reach_if(first != id, "two candidates in one term");
         }
         let is_joint = raft.membership().is_joint();
         self.seen.insert(

@@ -20,7 +20,7 @@ pub(super) struct Election {
 }
 
 impl Election {
-    pub(super) fn voted(&mut self, sends: &[Message]) {
+    pub(super) fn record_votes(&mut self, sends: &[Message]) {
         for message in sends {
             if let Body::RequestVoteReply(reply) = &message.body
                 && (reply.vote_granted && reply.kind != VoteKind::PreVote)
@@ -30,7 +30,7 @@ impl Election {
         }
     }
 
-    pub(super) fn is_new_leader(
+    pub(super) fn check_leader(
         &mut self,
         step: &Step<'_>,
         replica: &ReplicaModel,

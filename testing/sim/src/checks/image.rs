@@ -15,7 +15,7 @@ use super::restart::ExpectedContent;
 /// The part of a log that the checks need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogImage {
-    pub(super) hard: HardState,
+    pub(super) hard_state: HardState,
     pub(super) base: SnapshotMeta,
     /// The terms of the entries after the snapshot.
     terms: VecDeque<u64>,
@@ -26,10 +26,10 @@ pub(crate) struct LogImage {
 impl LogImage {
     /// Returns whether the replica has recorded that it lost entries.
     pub(crate) fn has_lost(&self) -> bool {
-        self.hard.lost_up_to.is_some()
+        self.hard_state.lost_up_to.is_some()
     }
 
-    pub(super) fn restored(restored: &Restored) -> Self {
+    pub(super) fn from_restored(restored: &Restored) -> Self {
         let Restored {
             base, terms, last, ..
         } = restored;
@@ -44,15 +44,15 @@ impl LogImage {
         let changes = restored.memberships.iter();
         let changes = changes.filter_map(|entry| Some((entry.position.index, entry.membership()?)));
         Self {
-            hard: restored.hard_state,
+            hard_state: restored.hard_state,
             base: base.clone(),
             terms: (base.position.index + 1..=*last).map(term_at).collect(),
             changes: changes.collect(),
         }
     }
 
-    pub(super) fn take(&mut self, write: &Write) {
-        self.hard = write.hard_state;
+    pub(super) fn apply(&mut self, write: &Write) {
+        self.hard_state = write.hard_state;
         if let Some(base) = &write.base {
             self.reset_to(base);
         }
@@ -146,12 +146,14 @@ impl LogImage {
 
 impl fmt::Display for LogImage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { hard, base, .. } = self;
+        let Self {
+            hard_state, base, ..
+        } = self;
         let from = base.position;
         let last = self.last();
         write!(
             f,
-            "{hard:?} and the entries after {from} up to {last}, with terms "
+            "{hard_state:?} and the entries after {from} up to {last}, with terms "
         )?;
         write!(f, "{:?}, with {:?}", self.terms, self.membership())
     }
@@ -177,22 +179,22 @@ impl Durable {
     }
 
     /// Compares the log that the replica has opened with the expected one, and adopts it.
-    pub(crate) fn opened(&self, restored: &Restored) {
+    pub(crate) fn record_open(&self, restored: &Restored) {
         let mut log = self.log();
         self.expected().compare(&log, restored);
-        *log = LogImage::restored(restored);
+        *log = LogImage::from_restored(restored);
     }
 
     /// Records the start of an append, any part of which may survive a crash.
-    pub(crate) fn appending(&self, writes: &[&Write]) {
+    pub(crate) fn begin_append(&self, writes: &[&Write]) {
         self.expected().begin(writes);
     }
 
     /// Records a successful append, which must be durable.
-    pub(crate) fn appended(&self, writes: &[&Write]) {
+    pub(crate) fn finish_append(&self, writes: &[&Write]) {
         self.expected().end();
         let mut log = self.log();
-        writes.iter().for_each(|write| log.take(write));
+        writes.iter().for_each(|write| log.apply(write));
     }
 
     /// Returns the identity with which the replica has tried to enter a cluster, if it has.

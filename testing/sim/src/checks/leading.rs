@@ -55,7 +55,7 @@ pub(super) struct Leading {
 
 impl Leading {
     /// Records a received message.
-    pub(super) fn received(&mut self, now: u64, message: &Message) {
+    pub(super) fn record_message(&mut self, now: u64, message: &Message) {
         let Some(leadership) = self.leaderships.get_mut(&message.to.replica) else {
             return;
         };
@@ -81,7 +81,7 @@ impl Leading {
         }
     }
 
-    pub(super) fn stepped(
+    pub(super) fn check_step(
         &mut self,
         step: &Step<'_>,
         replica: &ReplicaModel,
@@ -104,7 +104,7 @@ impl Leading {
         leadership.update_peers(step.now, step.raft.membership());
         step.sends
             .iter()
-            .for_each(|message| leadership.sent(message));
+            .for_each(|message| leadership.record_send(message));
         leadership.check_prompt_commit(step)?;
         leadership.check_contact(step, replica)
     }
@@ -131,7 +131,7 @@ impl Leadership {
         self.peers = peers.collect();
     }
 
-    fn sent(&mut self, message: &Message) {
+    fn record_send(&mut self, message: &Message) {
         let peer = self.peers.iter_mut().find(|peer| peer.id == message.to);
         if let (Some(peer), Body::AppendEntries(append)) = (peer, &message.body) {
             peer.expect_transfer(append.entries.iter().map(Entry::bytes).sum());

@@ -26,7 +26,7 @@ pub(super) struct Matching {
 
 impl Matching {
     /// Checks the entries of a write. `log` is the log before the write.
-    pub(super) fn written(
+    pub(super) fn check_write(
         &mut self,
         step: &Step<'_>,
         log: &LogImage,

@@ -105,7 +105,7 @@ impl Checks {
     }
 
     /// Records that a replica has started from the log on its disk.
-    pub(crate) fn started(&mut self, raft: &Raft, incarnation: u64, durable: &Durable) {
+    pub(crate) fn record_start(&mut self, raft: &Raft, incarnation: u64, durable: &Durable) {
         let id = raft.config().id;
         let log = durable.log().clone();
         if self.replicas.is_empty() {
@@ -116,8 +116,8 @@ impl Checks {
         self.former
             .extend(former.map(|replica| (replica.id, replica.logical)));
         let logical = before.as_ref().map_or(&log, |replica| &replica.logical);
-        self.coverage_points.started(id.replica, logical, &log);
-        self.changes.restored(&log);
+        self.coverage_points.record_start(id.replica, logical, &log);
+        self.changes.record_start(&log);
         let replica = ReplicaModel {
             incarnation,
             id,
@@ -133,21 +133,21 @@ impl Checks {
     }
 
     /// Records that a process has resumed after a pause.
-    pub(crate) fn resumed(&mut self, id: u64, now: u64) {
+    pub(crate) fn record_resume(&mut self, id: u64, now: u64) {
         if let Some(replica) = self.replicas.get_mut(&ReplicaId(id)) {
             replica.awake_since = now;
         }
     }
 
     /// Records that a replica's disk was wiped or corrupted.
-    pub(crate) fn lose(&mut self, id: u64) {
+    pub(crate) fn record_loss(&mut self, id: u64) {
         if let Some(replica) = self.replicas.get_mut(&ReplicaId(id)) {
             replica.is_lost = true;
         }
     }
 
     /// Records that a replica with an intact log has recovered its state.
-    pub(crate) fn regain(&mut self, id: u64) {
+    pub(crate) fn record_repair(&mut self, id: u64) {
         if let Some(replica) = self.replicas.get_mut(&ReplicaId(id)) {
             replica.is_lost = false;
         }
@@ -172,7 +172,7 @@ impl Checks {
 
     /// Records that all replicas except this one are lost. If the lost replicas restart later, they
     /// are no longer part of this replica's cluster.
-    pub(crate) fn recovered(&mut self, id: u64) {
+    pub(crate) fn record_quorum_recovery(&mut self, id: u64) {
         self.replicas.retain(|other, _| other.0 == id);
     }
 
@@ -182,24 +182,24 @@ impl Checks {
     }
 
     /// Records the delivery of a message.
-    pub(crate) fn received(&mut self, now: u64, message: &Message) {
+    pub(crate) fn record_message(&mut self, now: u64, message: &Message) {
         let is_for_predecessor = self.model(message.to).is_none();
         if is_for_predecessor {
             let is_lost = self.former.contains_key(&message.to);
             return self
                 .coverage_points
-                .add(is_lost, "message for a lost directory received");
+                .reach_if(is_lost, "message for a lost directory received");
         }
         let sender = self.model(message.from);
         let is_earlier = sender.is_some_and(|replica| replica.process != message.process);
         self.coverage_points
-            .add(is_earlier, "message from an earlier process received");
-        self.leading.received(now, message);
-        self.coverage_points.received(message);
+            .reach_if(is_earlier, "message from an earlier process received");
+        self.leading.record_message(now, message);
+        self.coverage_points.record_message(message);
     }
 
     /// Checks a replica after a step.
-    pub(crate) fn stepped(&mut self, step: &Step<'_>) -> Result<(), Violation> {
+    pub(crate) fn check_step(&mut self, step: &Step<'_>) -> Result<(), Violation> {
         if !self.has_disk_faults {
             self.check_dropped(step)?;
         }
@@ -214,35 +214,36 @@ impl Checks {
         if step.raft.commit_index() > self.committed.last() {
             members.push(replica.logical.membership().clone());
         }
-        self.coverage_points.written(step, replica);
+        self.coverage_points.record_write(step, replica);
         if let Some(write) = step.write {
-            persistence::check_vote(step, replica.logical.hard, write.hard_state)?;
-            self.matching.written(step, &replica.logical, write)?;
-            replica.logical.take(write);
+            persistence::check_vote(step, replica.logical.hard_state, write.hard_state)?;
+            self.matching.check_write(step, &replica.logical, write)?;
+            replica.logical.apply(write);
             members.extend(write.entries.iter().filter_map(Entry::membership));
         }
         let is_new = std::mem::take(&mut replica.is_new);
         let replica = &self.replicas[&step.id];
         persistence::check(step.sends, &replica.durable.log())?;
-        self.election.voted(step.sends);
-        if self.election.is_new_leader(step, replica)? {
-            self.committed.leader_is_complete(step)?;
+        self.election.record_votes(step.sends);
+        if self.election.check_leader(step, replica)? {
+            self.committed.check_leader_completeness(step)?;
         }
-        for position in self.committed.advanced(step, replica.incarnation)? {
+        for position in self.committed.check_commits(step, replica.incarnation)? {
             if !self.has_disk_faults {
                 self.check_durable(&members, position)?;
             }
-            if let Some(before) = self.changes.committed(position) {
-                self.coverage_points.changed(&before, self.changes.newest());
+            if let Some(before) = self.changes.record_commit(position) {
+                self.coverage_points
+                    .record_change(&before, self.changes.newest());
             }
-            self.coverage_points.committed(step, position);
+            self.coverage_points.record_commit(step, position);
         }
         self.changes
-            .stepped(step, &replica.logical, &self.committed)?;
+            .check_step(step, &replica.logical, &self.committed)?;
         if !self.has_disk_faults {
-            self.leading.stepped(step, replica)?;
+            self.leading.check_step(step, replica)?;
         }
-        self.coverage_points.stepped(step);
+        self.coverage_points.record_step(step);
         self.steps += 1;
         if is_new || self.steps.is_multiple_of(512) {
             matching::check_terms(step, &replica.logical)?;
@@ -251,7 +252,7 @@ impl Checks {
     }
 
     /// Checks the acknowledgment that is sent immediately after a sync.
-    pub(crate) fn synced(&self, id: ReplicaId, sends: &[Message]) -> Result<(), Violation> {
+    pub(crate) fn check_sync(&self, id: ReplicaId, sends: &[Message]) -> Result<(), Violation> {
         let Some(replica) = self.replicas.get(&id) else {
             return Ok(());
         };
@@ -260,7 +261,7 @@ impl Checks {
         // later term may have overwritten the acknowledged entries in the same sync.
         if sends
             .iter()
-            .all(|reply| reply.term < disk.hard.current_term)
+            .all(|reply| reply.term < disk.hard_state.current_term)
         {
             Ok(())
         } else {
@@ -269,7 +270,7 @@ impl Checks {
     }
 
     /// Returns the coverage points reached since the last call.
-    pub(crate) fn reached(&mut self) -> Vec<&'static str> {
+    pub(crate) fn take_reached(&mut self) -> Vec<&'static str> {
         std::mem::take(&mut self.coverage_points.reached)
     }
 

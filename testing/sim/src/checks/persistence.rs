@@ -12,11 +12,11 @@ use crate::report::{Violation, ensure};
 pub(super) fn check(sends: &[Message], disk: &LogImage) -> Result<(), Violation> {
     let premature = sends.iter().find(|message| !is_persisted(disk, message));
     ensure(premature.is_none(), "persist before reply", || {
-        let hard = disk.hard;
+        let hard_state = disk.hard_state;
         let last = disk.last();
         format!(
             "{premature:?} was sent before the state it depends on was durable: the disk had \
-             only {hard:?} and a log up to {last}"
+             only {hard_state:?} and a log up to {last}"
         )
     })
 }
@@ -40,9 +40,9 @@ pub(super) fn check_vote(
 
 fn is_persisted(disk: &LogImage, message: &Message) -> bool {
     let vote = disk
-        .hard
+        .hard_state
         .voted_for
-        .filter(|_| disk.hard.current_term == message.term);
+        .filter(|_| disk.hard_state.current_term == message.term);
     let has_voted = |candidate| vote == Some(candidate);
     match &message.body {
         Body::RequestVote(vote) => vote.kind == VoteKind::PreVote || has_voted(message.from),
@@ -51,9 +51,9 @@ fn is_persisted(disk: &LogImage, message: &Message) -> bool {
         }
         Body::AppendEntriesReply(reply) => match reply.outcome {
             AppendOutcome::Matched(index) => {
-                disk.hard.current_term >= message.term && disk.last().index >= index.0
+                disk.hard_state.current_term >= message.term && disk.last().index >= index.0
             }
-            AppendOutcome::Heartbeat => disk.hard.current_term >= message.term,
+            AppendOutcome::Heartbeat => disk.hard_state.current_term >= message.term,
             AppendOutcome::Rejected { .. } => true,
         },
         _ => true,

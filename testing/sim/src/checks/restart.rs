@@ -45,7 +45,7 @@ impl ExpectedContent {
 
     /// Compares the restored log with `log`, the disk's content after the last completed append.
     pub(super) fn compare(&mut self, log: &LogImage, restored: &Restored) {
-        let found = LogImage::restored(restored);
+        let found = LogImage::from_restored(restored);
         if self.is_known && self.difference.is_none() {
             let differs = !self.is_possible_after_crash(log, &found);
             let text = || format!("the disk held {log}, but startup found {found}");
@@ -87,7 +87,7 @@ impl ExpectedContent {
             let Some(write) = unfinished.next() else {
                 return false;
             };
-            log.take(write);
+            log.apply(write);
         }
         true
     }

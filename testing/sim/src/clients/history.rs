@@ -31,18 +31,18 @@ struct Read {
 
 impl History {
     /// Records the first submission of a command.
-    pub(crate) fn called(&mut self, tag: u64) {
+    pub(crate) fn record_call(&mut self, tag: u64) {
         self.commands.insert(tag, (self.now, None));
     }
 
-    pub(crate) fn acknowledged(&mut self, tag: u64) {
+    pub(crate) fn record_acknowledgment(&mut self, tag: u64) {
         if let Some((_, ended)) = self.commands.get_mut(&tag) {
             ended.get_or_insert(self.now);
         }
     }
 
     /// Records the result of a read that started at `called`.
-    pub(crate) fn read(&mut self, called: u64, applied: u64) {
+    pub(crate) fn record_read(&mut self, called: u64, applied: u64) {
         let ended = self.now;
         self.reads.push(Read {
             called,
@@ -108,7 +108,7 @@ fn with_context(mut violation: littleraft_history::Violation) -> Violation {
     violation.at -= before;
     Violation {
         invariant: "linearizability",
-        what: violation.to_string(),
+        description: violation.to_string(),
     }
 }
 
@@ -129,16 +129,16 @@ mod tests {
             command: Bytes::new(),
             response: String::new(),
             digest: None,
-            by: Incarnation { id: 1, start: 1 },
+            by: Incarnation { id: 1, number: 1 },
         };
         ledger.record(5, applied);
         let mut history = History::default();
-        history.called(1);
+        history.record_call(1);
         history.now = 10;
-        history.read(0, 5);
+        history.record_read(0, 5);
         assert_eq!(history.check(&ledger), Ok(()));
         history.now = 20;
-        history.read(11, 4);
+        history.record_read(11, 4);
         let violation = history
             .check(&ledger)
             .expect_err("second read should be stale");

@@ -53,7 +53,7 @@ pub(crate) enum Operation<M: RawStateMachine> {
         term: Option<u64>,
         pending: Pending<Committed<M::Response>, ProposeError>,
     },
-    RequestId {
+    SessionCommand {
         request: SessionRequest,
         submission: Submission,
         pending: Pending<Committed<M::Response>, ProposeError>,
@@ -152,7 +152,7 @@ impl<M: Simulated> Clients<M> {
                 Operation::Query(self.committed, replica.query_leader(QUERY))
             }
             0..=1 => self.read_by_token(replica, random),
-            3..=6 if has_sessions => self.request_id(replica, random, submission, workload),
+            3..=6 if has_sessions => self.session_command(replica, random, submission, workload),
             _ => {
                 let with_short_timeout =
                     submission.with_timeout(Duration::from_millis(random.between(1, 500)));
@@ -186,22 +186,22 @@ impl<M: Simulated> Clients<M> {
     pub(crate) fn has_proposals_at(&self, id: u64) -> bool {
         self.pending.iter().any(|operation| match operation {
             Operation::Command { tag, .. } => self.submissions[tag].incarnation.id == id,
-            Operation::RequestId { submission, .. } | Operation::Register(submission, _) => {
+            Operation::SessionCommand { submission, .. } | Operation::Register(submission, _) => {
                 submission.incarnation.id == id
             }
             _ => false,
         })
     }
 
-    fn tag(&mut self) -> u64 {
-        self.history.called(self.next_tag);
+    fn new_tag(&mut self) -> u64 {
+        self.history.record_call(self.next_tag);
         self.next_tag += 1;
         self.next_tag - 1
     }
 
     /// Adds a tag to a command whose response is not checked.
     pub(crate) fn tag_unchecked(&mut self, command: &[u8]) -> Bytes {
-        tagged(self.tag(), command)
+        tagged(self.new_tag(), command)
     }
 
     /// Sends a read that must observe a given index, which may not be committed yet.
@@ -233,16 +233,17 @@ impl<M: Simulated> Clients<M> {
         term: Option<u64>,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> Operation<M> {
-        let tag = self.tag();
+        let tag = self.new_tag();
         let mut options = ProposeOptions::new().timeout(submission.timeout);
         options.term = term;
         let pending = replica.propose_with(padded(tag, &workload(random), self.padding), options);
-        self.submissions.insert(tag, submission.required_term(term));
+        self.submissions
+            .insert(tag, submission.with_required_term(term));
         Operation::Command { tag, term, pending }
     }
 
     /// Proposes a new, retried or duplicated session command, or a session registration.
-    fn request_id(
+    fn session_command(
         &mut self,
         replica: &Replica<Probe<M>>,
         random: &mut Random,
@@ -267,14 +268,14 @@ impl<M: Simulated> Clients<M> {
             (None, Some(duplicate)) => duplicate.clone(),
             (None, None) => {
                 let id = session.next_request_id();
-                let tag = self.tag();
+                let tag = self.new_tag();
                 let command = tagged(tag, &workload(random));
                 SessionRequest { tag, id, command }
             }
         };
         let options = ProposeOptions::new().request_id(request.id);
         let pending = replica.propose_with(request.command.clone(), options);
-        Operation::RequestId {
+        Operation::SessionCommand {
             request,
             submission,
             pending,
@@ -287,23 +288,23 @@ impl<M: Simulated> Clients<M> {
         while at < self.pending.len() {
             if self.pending[at].is_ready() {
                 let ended = self.pending.swap_remove(at);
-                self.ended(ended);
+                self.check_result(ended);
             } else {
                 at += 1;
             }
         }
     }
 
-    fn ended(&mut self, operation: Operation<M>) {
+    fn check_result(&mut self, operation: Operation<M>) {
         match operation {
             Operation::Command { tag, term, pending } => match pending.wait() {
                 Ok(Committed { response, .. }) => {
-                    self.applied(tag, &response);
+                    self.check_response(tag, &response);
                     self.check_term(tag, term);
                 }
-                Err(error) => self.failed(&[tag], error),
+                Err(error) => self.record_failure(&[tag], error),
             },
-            Operation::RequestId {
+            Operation::SessionCommand {
                 request,
                 submission,
                 pending,
@@ -326,7 +327,7 @@ impl<M: Simulated> Clients<M> {
                     }
                     self.counts.reads += 1;
                     self.reached.push("linearizable reads");
-                    self.history.read(called, applied);
+                    self.history.record_read(called, applied);
                 }
             }
             Operation::Query(committed, pending) => {
@@ -342,13 +343,16 @@ impl<M: Simulated> Clients<M> {
                     self.reached.push("leader queries");
                 }
             }
-            Operation::Read(read) => match read.ended() {
+            Operation::Read(read) => match read.finish() {
                 Ok(None) => {}
                 Ok(Some(served)) => {
                     self.counts.reads += 1;
                     self.reached.push(served);
                 }
-                Err(Violation { invariant, what }) => self.violate(invariant, what),
+                Err(Violation {
+                    invariant,
+                    description,
+                }) => self.violate(invariant, description),
             },
         }
     }
@@ -363,7 +367,7 @@ impl<M: Simulated> Clients<M> {
         let is_duplicate = self.acknowledged.contains_key(&request.tag);
         match result {
             Ok(Committed { response, .. }) => {
-                self.applied(request.tag, &response);
+                self.check_response(request.tag, &response);
                 self.acknowledge(request);
             }
             Err(ProposeError::ResponseDiscarded { .. }) if is_duplicate => {
@@ -402,9 +406,9 @@ impl<M: Simulated> Clients<M> {
         self.acknowledged.insert(request.tag, request);
     }
 
-    fn applied(&mut self, tag: u64, response: &M::Response) {
+    fn check_response(&mut self, tag: u64, response: &M::Response) {
         self.counts.applied += 1;
-        self.history.acknowledged(tag);
+        self.history.record_acknowledgment(tag);
         let actual = format!("{response:?}");
         let mut ledger = self.ledger.lock();
         let problem = match ledger.find(tag) {
@@ -442,7 +446,7 @@ impl<M: Simulated> Clients<M> {
         }
     }
 
-    fn failed(&mut self, tags: &[u64], error: ProposeError) {
+    fn record_failure(&mut self, tags: &[u64], error: ProposeError) {
         if let ProposeError::TermMismatch { .. } = error {
             self.reached.push("conditional command rejected");
         }
@@ -487,8 +491,12 @@ impl<M: Simulated> Clients<M> {
             ledger.violate("outcome", text);
         }
         check_order(&self.submissions, &mut ledger);
-        if let Err(Violation { invariant, what }) = self.history.check(&ledger) {
-            ledger.violate(invariant, what);
+        if let Err(Violation {
+            invariant,
+            description,
+        }) = self.history.check(&ledger)
+        {
+            ledger.violate(invariant, description);
         }
     }
 }
@@ -496,7 +504,9 @@ impl<M: Simulated> Clients<M> {
 impl<M: RawStateMachine> Operation<M> {
     fn is_ready(&self) -> bool {
         match self {
-            Self::Command { pending, .. } | Self::RequestId { pending, .. } => pending.is_ready(),
+            Self::Command { pending, .. } | Self::SessionCommand { pending, .. } => {
+                pending.is_ready()
+            }
             Self::Register(_, pending) => pending.is_ready(),
             Self::Linearizable { pending, .. } => pending.is_ready(),
             Self::Query(_, pending) => pending.is_ready(),

@@ -22,7 +22,7 @@ impl Read {
 
     /// Returns the read's coverage label if the read succeeded, `None` if it failed, or a violation
     /// if it observed a state older than its minimum index.
-    pub(crate) fn ended(self) -> Result<Option<&'static str>, Violation> {
+    pub(crate) fn finish(self) -> Result<Option<&'static str>, Violation> {
         let (invariant, min_index, result) = match self {
             Self::ByToken(min_index, pending) => ("reads by token", min_index, pending.wait()),
             Self::Stale(min_index, pending) => (
@@ -33,10 +33,13 @@ impl Read {
         };
         match result {
             Ok(applied) if applied < min_index => {
-                let what = format!(
+                let description = format!(
                     "a read observed index {applied}, but must observe at least {min_index}"
                 );
-                Err(Violation { invariant, what })
+                Err(Violation {
+                    invariant,
+                    description,
+                })
             }
             ended => Ok(ended.is_ok().then_some(invariant)),
         }

@@ -37,7 +37,7 @@ impl Submission {
     }
 
     /// Returns this request, optionally restricted to one term.
-    pub(crate) fn required_term(self, required_term: Option<u64>) -> Self {
+    pub(crate) fn with_required_term(self, required_term: Option<u64>) -> Self {
         Self {
             required_term,
             ..self

@@ -72,7 +72,7 @@ fn inject_bootstrap_fault(world: &mut World<'_, impl Simulated>) -> Option<DiskF
         _ if world.joiners().count() > 0 => "disk fault before all initial members had entered",
         _ => "disk fault after the bootstrap",
     };
-    let (fault, what) = match world.random.below(6) {
+    let (fault, point) = match world.random.below(6) {
         0 => (DiskFault::WipedVolume, "volume wiped during the bootstrap"),
         1 => (DiskFault::WipedHost, "host wiped during the bootstrap"),
         2 => (DiskFault::LostLog, "log lost during the bootstrap"),
@@ -86,7 +86,7 @@ fn inject_bootstrap_fault(world: &mut World<'_, impl Simulated>) -> Option<DiskF
     };
     apply_disk_fault(world, fault, id).then(|| {
         world.reach(stage);
-        world.reach(what);
+        world.reach(point);
         fault
     })
 }

@@ -25,7 +25,7 @@ pub(super) fn end_undetected_divergence(world: &mut World<'_, impl Simulated>) {
     for id in Vec::from_iter(world.hosts.keys().copied()) {
         if world.has_diverged(id) && !world.volume(id).is_known_diverged {
             stop_host(world, id);
-            world.hosts[&id].disk.lose(DIVERGENCE_FILE.as_ref());
+            world.hosts[&id].disk.delete(DIVERGENCE_FILE.as_ref());
         }
     }
 }

@@ -51,10 +51,10 @@ pub(super) fn check_outcome(world: &mut World<'_, impl Simulated>) -> Result<(),
 /// Runs until all members are repaired. Returns `false` if too few disks have survived.
 pub(super) fn await_repairs(world: &mut World<'_, impl Simulated>) -> Result<bool, Violation> {
     let started_at = world.now;
-    while world.members().is_empty() || unrepaired(world).is_some() {
+    while world.members().is_empty() || unrepaired_member(world).is_some() {
         if world.has_quorum_of_disks(None) {
             world.ensure(world.now < started_at + REPAIR_NANOS, "repair", || {
-                let id = unrepaired(world);
+                let id = unrepaired_member(world);
                 let error = id.map(|id| &world.hosts[&id].last_error);
                 format!("a quorum of disks is intact, but {id:?} is not repaired: {error:?}")
             })?;
@@ -104,7 +104,7 @@ fn wipe_stuck_hosts(world: &mut World<'_, impl Simulated>) {
 }
 
 /// Returns a member that is not running as a voter on its only data directory.
-pub(super) fn unrepaired(world: &World<'_, impl Simulated>) -> Option<u64> {
+pub(super) fn unrepaired_member(world: &World<'_, impl Simulated>) -> Option<u64> {
     let members = world.checks.members();
     let unrepaired = members.members.iter().find(|member| {
         let id = member.id.0;

@@ -3,7 +3,7 @@
 use littleraft::membership::ReplicaId;
 
 use super::bootstrap::disturb_bootstrap;
-use super::ending::unrepaired;
+use super::ending::unrepaired_member;
 use super::faults::keep_former_volumes;
 use super::volume::{stop_host, unmount, wipe_host};
 use crate::clock::{MILLI, SECOND};
@@ -112,7 +112,7 @@ pub(super) fn await_voters(
     count: usize,
 ) -> Result<(), Violation> {
     let end = world.now + BUILD_NANOS;
-    while world.members().len() != count || unrepaired(world).is_some() {
+    while world.members().len() != count || unrepaired_member(world).is_some() {
         world.ensure(world.now < end, "liveness", || {
             format!("a fault-free cluster did not reach {count} voters")
         })?;

@@ -174,7 +174,7 @@ fn interrupt_rejoin(world: &mut World<'_, impl Simulated>, id: u64) -> Result<()
     let host = &world.hosts[&id];
     let members = world.checks.members();
     let is_replacement = |own| members.contains(own) && !members.votes(own);
-    let what = match host.member_id() {
+    let point = match host.member_id() {
         _ if host.repair.is_some() => "disk fault on a repairing replica",
         _ if host.is_joining() => "disk fault on a joining replica",
         Some(own) if is_replacement(own) => "disk fault on a replacement",
@@ -182,7 +182,7 @@ fn interrupt_rejoin(world: &mut World<'_, impl Simulated>, id: u64) -> Result<()
     };
     let fault = generate_disk_fault(world);
     if inject_disk_fault(world, fault, id) {
-        world.reach(what);
+        world.reach(point);
     }
     Ok(())
 }
@@ -192,7 +192,7 @@ fn disturb(world: &mut World<'_, impl Simulated>, id: u64) -> Result<(), Violati
     let kind = world.random.pick(&[Fault::Kill, Fault::Isolated]);
     world.log_event(format!("{kind:?} at {id}"));
     world.inject_lasting_fault(id, kind);
-    world.note_fault();
+    world.record_fault();
     if world.random.chance(500) {
         world.reach("disk fault while another member is offline");
         return Ok(());

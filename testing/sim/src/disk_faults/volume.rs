@@ -15,7 +15,7 @@ use crate::world::World;
 pub(super) fn stop_host(world: &mut World<'_, impl Simulated>, id: u64) {
     world.inject_lasting_fault(id, Fault::Kill);
     world.hosts[&id].disk.cut_power(&mut world.random);
-    world.note_fault();
+    world.record_fault();
 }
 
 /// Unmounts the volume of a stopped host, and keeps it so that it can return.

@@ -18,10 +18,10 @@ pub trait LeaderTasks: Send {
     /// applied in the current term.
     fn due(&mut self, time: u64) -> Vec<(u64, Vec<u8>)>;
     /// Reports the outcome of the command with this number.
-    fn ended(&mut self, number: u64, outcome: Result<(), ProposeError>);
+    fn handle_outcome(&mut self, number: u64, outcome: Result<(), ProposeError>);
     /// Describes any unfinished work. Called after the cluster has run without faults for 15
     /// seconds.
-    fn left(&self) -> Option<String>;
+    fn unfinished_work(&self) -> Option<String>;
 }
 
 /// Creates a leader's background tasks from its state machine.
@@ -58,7 +58,7 @@ impl<M: RawStateMachine> RunningTasks<M> {
             .map_or(Vec::new(), |tasks| tasks.due(time))
     }
 
-    pub(crate) fn proposed(
+    pub(crate) fn record_proposal(
         &mut self,
         number: u64,
         pending: Pending<Committed<M::Response>, ProposeError>,
@@ -90,7 +90,7 @@ impl<M: RawStateMachine> RunningTasks<M> {
         for (number, pending) in ended {
             let outcome = pending.wait().map(drop);
             let tasks = self.tasks.iter_mut();
-            tasks.for_each(|tasks| tasks.ended(number, outcome.clone()));
+            tasks.for_each(|tasks| tasks.handle_outcome(number, outcome.clone()));
         }
     }
 }

@@ -62,7 +62,7 @@ impl LogReads {
     }
 
     /// Records that a reading task was woken, and returns whether it has already read its entries.
-    pub(crate) fn woken(&mut self, task: TaskId) -> bool {
+    pub(crate) fn record_wakeup(&mut self, task: TaskId) -> bool {
         let is_known = self.reads.contains_key(&task);
         if !is_known && let Some(read) = self.requested.pop_front() {
             self.reads.insert(task, read);

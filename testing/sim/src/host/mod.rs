@@ -39,7 +39,7 @@ pub(crate) struct Host<M: Simulated> {
     /// The members that its member file listed when this process started.
     pub(crate) former_members: Vec<u64>,
     /// The incarnation number, which each start and each repair increases.
-    pub(crate) start: u64,
+    pub(crate) incarnation: u64,
     pub(crate) clock: Clock,
     /// The offset of its wall clock from the simulated time.
     pub(crate) wall_offset: u64,
@@ -72,10 +72,10 @@ impl<M: Simulated> Host<M> {
     }
 
     /// Returns whether the process that started in this incarnation still exists.
-    pub(crate) fn has_process(&self, start: u64) -> bool {
+    pub(crate) fn has_process(&self, incarnation: u64) -> bool {
         self.process
             .as_ref()
-            .is_some_and(|process| process.start == start)
+            .is_some_and(|process| process.incarnation == incarnation)
     }
 
     /// Returns the process, with its clocks advanced to the simulated time `now`.

@@ -35,7 +35,7 @@ pub(crate) use each;
 
 pub(crate) struct Process<M: Simulated> {
     /// The incarnation in which the process started. Events for other processes are ignored.
-    pub(crate) start: u64,
+    pub(crate) incarnation: u64,
     pub(crate) executor: Executor,
     pub(crate) recorder: Recorder,
     pub(crate) replica: AnyReplica<M>,

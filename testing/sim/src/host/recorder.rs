@@ -65,10 +65,10 @@ impl Recorder {
     /// Records an observation, or applies it to the model of the log.
     pub(crate) fn observe(&self, observation: Observation<'_>, durable: &Durable) {
         match observation {
-            Observation::LogOpened(restored) => durable.opened(restored),
+            Observation::LogOpened(restored) => durable.record_open(restored),
             Observation::Entering(identity) => *durable.entered() = Some(identity),
-            Observation::Appending(writes) => durable.appending(writes),
-            Observation::Appended(writes, None) => durable.appended(writes),
+            Observation::Appending(writes) => durable.begin_append(writes),
+            Observation::Appended(writes, None) => durable.finish_append(writes),
             Observation::Appended(_, Some(WalError::NoSpace { .. })) => self.push(Record::LogFull),
             Observation::Appended(_, Some(_)) => {}
             Observation::Opening => self.push(Record::Opening),

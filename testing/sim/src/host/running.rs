@@ -83,7 +83,7 @@ impl<M: Simulated> Running<M> {
     }
 
     /// Returns a coverage point if this outgoing message starts or resumes a snapshot transfer.
-    pub(crate) fn note_snapshot_reply(&mut self, message: &Message) -> Option<&'static str> {
+    pub(crate) fn record_snapshot_reply(&mut self, message: &Message) -> Option<&'static str> {
         let Body::InstallSnapshotReply(reply) = &message.body else {
             return None;
         };

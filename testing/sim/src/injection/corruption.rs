@@ -6,7 +6,7 @@ use crate::corruption::Corruption;
 use crate::fault::DataLoss;
 use crate::state_machine::Simulated;
 use crate::world::World;
-use crate::world::cluster::survives;
+use crate::world::cluster::tolerates_loss_of;
 
 /// Corrupts a file immediately after a checkpoint. If more data were written between the
 /// checkpoint and the corruption, corruption of that data could be indistinguishable from a
@@ -40,7 +40,7 @@ pub(super) fn corrupt(world: &mut World<'_, impl Simulated>, id: u64) {
         world.reach(corruption.name());
         let file = path.display();
         world.log_event(format!("{corruption:?} at byte {at} of {file} of {id}"));
-        world.checks.lose(id);
+        world.checks.record_loss(id);
         world.faults.data_loss = Some(DataLoss::Undetected(id, path));
         if world.random.chance(500) {
             restart_corrupted(world);
@@ -52,8 +52,8 @@ pub(super) fn corrupt(world: &mut World<'_, impl Simulated>, id: u64) {
 fn corrupt_again(world: &mut World<'_, impl Simulated>, id: u64) {
     world.reach("disk corrupted during repair");
     world.kill(id);
-    world.hosts[&id].disk.lose(MANIFEST.as_ref());
-    world.checks.lose(id);
+    world.hosts[&id].disk.delete(MANIFEST.as_ref());
+    world.checks.record_loss(id);
     world.faults.data_loss = Some(DataLoss::Undetected(id, MANIFEST.into()));
 }
 
@@ -62,7 +62,7 @@ fn lose_state(world: &mut World<'_, impl Simulated>, id: u64) {
     let setup = &world.hosts[&id].setup;
     let members = world.members();
     let is_full = members.contains(&id) && !setup.is_witness;
-    let is_tolerable = is_full && survives(world.checks.members(), id, &members);
+    let is_tolerable = is_full && tolerates_loss_of(world.checks.members(), id, &members);
     let is_quiet = world.faults.data_loss.is_none() && world.operator.is_quiet(world.now);
     // The member finds its peers through the member file, which must be up to date.
     let knows_peers = world.has_current_member_file(id);
@@ -72,7 +72,7 @@ fn lose_state(world: &mut World<'_, impl Simulated>, id: u64) {
     world.log_event(format!("{id} loses its state"));
     world.kill(id);
     world.hosts[&id].disk.detach(&[SNAPSHOTS_DIR, MACHINE_DIR]);
-    world.checks.lose(id);
+    world.checks.record_loss(id);
     world.faults.data_loss = Some(DataLoss::Undetected(id, SNAPSHOTS_DIR.into()));
 }
 

@@ -52,7 +52,7 @@ pub(super) fn forge(world: &mut World<'_, impl Simulated>, id: u64) {
     // Report the forged message to the checks, because it may be the first message that the
     // receiver sees from a new process of the sender.
     if forged.cluster == world.cluster {
-        world.checks.received(world.now, &forged);
+        world.checks.record_message(world.now, &forged);
     }
     world.deliver(id, *forged);
 }

@@ -42,7 +42,7 @@ pub(crate) fn recover_from(world: &mut World<'_, impl Simulated>, survivor: u64)
     world.crash(survivor);
     world.hosts[&survivor].disk.cut_power(&mut world.random);
     world.log_event(format!("{survivor} is the only survivor"));
-    world.checks.recovered(survivor);
+    world.checks.record_quorum_recovery(survivor);
     recover(world, survivor);
     world.restart_later(survivor);
 }

@@ -19,11 +19,12 @@ pub(super) fn finish_leader_tasks(world: &mut World<'_, impl Simulated>) -> Resu
     let leader = leader.filter(|host| !host.setup.is_witness);
     let leader = leader.and_then(|host| host.running.as_mut());
     let tasks = leader.and_then(|leader| leader.leader_tasks.as_ref());
-    let left = match tasks.and_then(|tasks| tasks.started()) {
+    let unfinished = match tasks.and_then(|tasks| tasks.started()) {
         None => Some("no leader is running the background tasks".into()),
-        Some(tasks) => tasks.left(),
+        Some(tasks) => tasks.unfinished_work(),
     };
-    left.into_iter()
+    unfinished
+        .into_iter()
         .for_each(|text| world.violate("leader tasks", text));
     world.check()
 }

@@ -84,7 +84,7 @@ pub(super) fn unsettled(world: &World<'_, impl Simulated>) -> String {
     if world.leader().is_some_and(is_witness) {
         return "a witness has not transferred leadership yet".into();
     }
-    if let Some(id) = preferred(world) {
+    if let Some(id) = preferred_voter(world) {
         return format!("replica {id} has a higher priority than the leader");
     }
     let last = leader.last;
@@ -101,7 +101,7 @@ pub(super) fn unsettled(world: &World<'_, impl Simulated>) -> String {
 }
 
 /// Returns a voter with a higher priority than the leader's.
-fn preferred(world: &World<'_, impl Simulated>) -> Option<ReplicaId> {
+fn preferred_voter(world: &World<'_, impl Simulated>) -> Option<ReplicaId> {
     let leader = world.hosts[&world.leader()?].running.as_ref()?.raft();
     let members = leader.membership();
     let ours = members.member(leader.config().id.replica)?.priority;

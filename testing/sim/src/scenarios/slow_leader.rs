@@ -54,7 +54,7 @@ fn degrade(world: &mut World<'_, impl Simulated>, hosts: &[u64], degradation: De
     world.log_event(format!("{hosts:?} become slow: {degradation:?}"));
     for &id in hosts {
         let host = world.host(id);
-        (host.degradation, host.was_slow_in) = (Some(degradation), Some(host.start));
+        (host.degradation, host.was_slow_in) = (Some(degradation), Some(host.incarnation));
     }
 }
 

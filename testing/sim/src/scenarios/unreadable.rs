@@ -39,7 +39,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     world.log_event(format!(
         "{id} cannot read a snapshot while {down:?} are down"
     ));
-    world.checks.lose(id);
+    world.checks.record_loss(id);
     world.faults.data_loss = Some(DataLoss::Undetected(id, SNAPSHOTS_DIR.into()));
     let corruption = Corruption::State(SNAPSHOTS_DIR.into());
     world.inject(id, |injector| injector.unreadable(corruption));

@@ -15,7 +15,7 @@ pub(crate) struct Environment {
     pub(crate) is_symmetric: bool,
     /// The rates of message loss, duplication and delay, per thousand messages.
     pub(crate) loss: u64,
-    pub(crate) copies: u64,
+    pub(crate) duplicates: u64,
     pub(crate) late: u64,
     pub(crate) delay_max: u64,
     pub(crate) late_max: u64,
@@ -43,7 +43,7 @@ impl Environment {
         Self {
             is_symmetric,
             loss: random.pick(&[0, 20, 100]) * fault_factor,
-            copies: random.pick(&[0, 20, 200]) * fault_factor,
+            duplicates: random.pick(&[0, 20, 200]) * fault_factor,
             late: random.pick(&[0, 30, 100]) * fault_factor,
             delay_max: random.pick(&[500, 500, 5_000]) * MICRO,
             late_max: random.pick(&[200, 2_000]) * MILLI,
@@ -100,7 +100,7 @@ impl Environment {
     pub(crate) fn without_loss(self) -> Self {
         Self {
             loss: 0,
-            copies: 0,
+            duplicates: 0,
             late: 0,
             ..self
         }
@@ -110,7 +110,7 @@ impl Environment {
     pub(crate) fn with_loss(self) -> Self {
         Self {
             loss: 100,
-            copies: 200,
+            duplicates: 200,
             late: 200,
             ..self
         }

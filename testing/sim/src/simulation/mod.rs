@@ -52,7 +52,7 @@ pub struct Failed {
     /// The simulated time until the violation, in nanoseconds.
     pub virtual_nanos: u64,
     /// A description of the violation, followed by the events leading up to it.
-    pub what: String,
+    pub description: String,
     /// The options that reproduce the violation.
     pub options: Options,
 }
@@ -67,7 +67,7 @@ impl fmt::Display for Failed {
         write!(
             f,
             "seed {seed}, after {seconds:.3} s: {}: {}",
-            self.invariant, self.what
+            self.invariant, self.description
         )?;
         write!(f, "\nShrunk to {fault_ms} ms with these faults: {faults}.")?;
         let command = repeat::command(seed, &self.options);
@@ -104,8 +104,8 @@ impl Passed {
         self.applied += other.applied;
         self.refused += other.refused;
         self.reads += other.reads;
-        for (what, count) in &other.reached {
-            *self.reached.entry(what).or_default() += count;
+        for (point, count) in &other.reached {
+            *self.reached.entry(point).or_default() += count;
         }
     }
 }

@@ -121,7 +121,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         let ended = ended.unwrap_or_else(|panic| {
             Err(world.with_context(Violation {
                 invariant: "no panic",
-                what: panic_message(&*panic),
+                description: panic_message(&*panic),
             }))
         });
         let counts = world.clients.counts;
@@ -154,7 +154,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
             seed: report.seed,
             invariant: violation.invariant,
             virtual_nanos: report.virtual_nanos,
-            what: violation.what,
+            description: violation.description,
             options: before.clone(),
         };
         failed.options.trace = false;
@@ -192,7 +192,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         if let Some(reproduced) =
             violation.filter(|violation| violation.invariant == failed.invariant)
         {
-            failed.what = reproduced.what;
+            failed.description = reproduced.description;
             failed.virtual_nanos = report.virtual_nanos;
             failed.options = self.options.clone();
         }

@@ -20,13 +20,12 @@ pub(crate) type LogIndex = u64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Incarnation {
     pub(crate) id: u64,
-    /// The incarnation number.
-    pub(crate) start: u64,
+    pub(crate) number: u64,
 }
 
 impl fmt::Display for Incarnation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "replica {} (incarnation {})", self.id, self.start)
+        write!(f, "replica {} (incarnation {})", self.id, self.number)
     }
 }
 
@@ -82,13 +81,13 @@ impl Ledger {
     /// Records that a replica has applied a command.
     pub(crate) fn record(&mut self, index: LogIndex, new: Applied) {
         if let Some((at, known)) = self.applied.get(&index) {
-            if let Some(what) = known.contradicts(&new) {
+            if let Some(description) = known.contradicts(&new) {
                 let first = seconds(*at);
                 let second = seconds(self.now);
                 let known = known.by;
                 let new = new.by;
                 let text = format!(
-                    "{what}, at index {index}: {known} applied it at {first}, and {new} at {second}"
+                    "{description}, at index {index}: {known} applied it at {first}, and {new} at {second}"
                 );
                 self.violate("state machine safety", text);
             }
@@ -175,9 +174,12 @@ impl Ledger {
     }
 
     /// Records a violation. Only the first one in a run is kept.
-    pub(crate) fn violate(&mut self, invariant: &'static str, what: String) {
+    pub(crate) fn violate(&mut self, invariant: &'static str, description: String) {
         if !self.is_closed {
-            self.violation.get_or_insert(Violation { invariant, what });
+            self.violation.get_or_insert(Violation {
+                invariant,
+                description,
+            });
         }
     }
 }

@@ -85,7 +85,7 @@ impl<M: RawStateMachine> Probe<M> {
             is_restored: false,
             store: None,
             stager: None,
-            random: Random::new(incarnation.id << 32 | incarnation.start),
+            random: Random::new(incarnation.id << 32 | incarnation.number),
             failed: None,
         }
     }
@@ -251,7 +251,7 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
         }
         self.is_restored = true;
         self.store.iter_mut().for_each(Stored::reset_applied_index);
-        self.shared.disk.lose(DIVERGENCE_FILE.as_ref());
+        self.shared.disk.delete(DIVERGENCE_FILE.as_ref());
         Ok(())
     }
 

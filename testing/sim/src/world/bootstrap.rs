@@ -56,9 +56,9 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Records the coverage points of a bootstrap.
-    pub(super) fn note_bootstrap(&mut self) {
+    pub(super) fn record_bootstrap(&mut self) {
         let has_several = self.initial_members.len() > 1;
-        let what = match (self.bootstrap.state, self.bootstrap.members) {
+        let point = match (self.bootstrap.state, self.bootstrap.members) {
             (InitialState::RestoredOnAll, _) => "cluster restored on all members",
             (InitialState::RestoredOnFounder, _) => "cluster restored on the founder only",
             (InitialState::Imported, _) => "cluster imported with several members",
@@ -68,7 +68,7 @@ impl<M: Simulated> World<'_, M> {
             _ => "cluster initialized on another member",
         };
         if has_several {
-            self.reach(what);
+            self.reach(point);
         }
     }
 

@@ -12,7 +12,7 @@ use crate::state_machine::Simulated;
 
 impl<M: Simulated> World<'_, M> {
     /// Records a message from a replica that is not running as a member.
-    pub(super) fn note_join_message(&mut self, id: u64, message: &Message, has_state: bool) {
+    pub(super) fn record_join_message(&mut self, id: u64, message: &Message, has_state: bool) {
         match &message.body {
             Body::Join(_) => self.host(id).joiner = Some((message.from, message.process)),
             Body::JoinReply(reply) if matches!(reply.outcome, JoinOutcome::NoCluster { .. }) => {
@@ -55,7 +55,7 @@ impl<M: Simulated> World<'_, M> {
     /// to the founder's process that they have no cluster.
     fn check_founder(&mut self, id: u64, has_state: bool) {
         self.log_event(format!("{id} bootstraps a cluster"));
-        self.note_bootstrap();
+        self.record_bootstrap();
         let process = self.hosts[&id].joiner.map_or(0, |(_, process)| process);
         let reply = |member: u64| {
             self.bootstrap
@@ -96,11 +96,12 @@ impl<M: Simulated> World<'_, M> {
             self.cluster = cluster;
         }
         if self.cluster == cluster {
-            self.checks.started(raft, host.start, &host.durable);
+            self.checks
+                .record_start(raft, host.incarnation, &host.durable);
         } else if self.cluster == 0 {
             let checks = self.bootstrap.candidates.entry(cluster);
             let checks = checks.or_insert_with(|| Checks::new(true));
-            checks.started(raft, host.start, &host.durable);
+            checks.record_start(raft, host.incarnation, &host.durable);
         }
     }
 

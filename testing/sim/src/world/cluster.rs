@@ -174,7 +174,8 @@ impl<M: Simulated> World<'_, M> {
             Some(None) => *member != id && self.hosts[member].durable.log().membership() == newest,
             None => false,
         };
-        let all_agree = members.iter().all(knows_members) && survives(newest, id, &members);
+        let all_agree =
+            members.iter().all(knows_members) && tolerates_loss_of(newest, id, &members);
         self.faults.data_loss.is_none() && is_settled && all_agree && self.has_other_full_copy(id)
     }
 
@@ -190,7 +191,7 @@ impl<M: Simulated> World<'_, M> {
 /// Returns whether the cluster can tolerate the loss of `id`. All members must have exactly one
 /// data directory, and enough other voters must remain, at least one of which is eligible to become
 /// the leader.
-pub(crate) fn survives(settled: &Membership, id: u64, members: &[u64]) -> bool {
+pub(crate) fn tolerates_loss_of(settled: &Membership, id: u64, members: &[u64]) -> bool {
     let member = |id: &u64| settled.member(ReplicaId(*id));
     let has_joined = |id: &u64| member(id).is_some_and(|member| member.directories().count() == 1);
     let mut others = settled.voting_ids().filter(|other| other.replica.0 != id);

@@ -80,7 +80,7 @@ impl<M: Simulated> World<'_, M> {
     /// Records that a stopped replica has no log, and creates a new data directory at its next
     /// startup.
     pub(crate) fn lose_directory(&mut self, id: u64) {
-        self.checks.lose(id);
+        self.checks.record_loss(id);
         let host = self.host(id);
         host.durable.forget();
         host.is_decommissioned = false;
@@ -104,14 +104,14 @@ impl<M: Simulated> World<'_, M> {
 
     /// Records that a replica has started. If it has kept its log despite the corruption, it must
     /// again have every entry that it acknowledged.
-    pub(super) fn note_start(&mut self, id: u64) {
+    pub(super) fn record_start(&mut self, id: u64) {
         let lost_state = DataLoss::Undetected(id, SNAPSHOTS_DIR.into());
         if self.faults.data_loss != Some(lost_state)
             && self.faults.data_loss != Some(DataLoss::Detected(id))
         {
             return;
         }
-        self.checks.regain(id);
+        self.checks.record_repair(id);
         // Even on its old directory, it may not have its role.
         self.faults.data_loss = Some(DataLoss::Repairing(id));
     }
@@ -143,7 +143,7 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Handles a replica that has detected corruption. The error must name the corrupted file.
-    pub(super) fn found_corruption(&mut self, id: u64, error: &str, is_repairable: bool) {
+    pub(super) fn handle_corruption(&mut self, id: u64, error: &str, is_repairable: bool) {
         let portable = |text: &str| text.replace('\\', "/");
         if let Some(DataLoss::Undetected(_, path)) = self.faults.data_loss.clone()
             && !portable(error)
@@ -158,7 +158,7 @@ impl<M: Simulated> World<'_, M> {
         self.reach("corruption detected");
         self.log_event(format!("{id} has detected corruption: {error}"));
         if self.hosts[&id].running.is_some() {
-            self.note_fault();
+            self.record_fault();
         }
         if !is_repairable || !self.hosts[&id].setup.is_self_healing {
             self.leave_to_operator(id);

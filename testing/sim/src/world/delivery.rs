@@ -56,7 +56,7 @@ impl<M: Simulated> World<'_, M> {
             }
             return;
         }
-        for _ in 0..=u64::from(self.random.chance(environment.copies)) {
+        for _ in 0..=u64::from(self.random.chance(environment.duplicates)) {
             let has_delayed_inbound = self
                 .hosts
                 .get(&to)
@@ -96,7 +96,7 @@ impl<M: Simulated> World<'_, M> {
             _ => {
                 host.received_at = self.now;
                 if message.cluster == self.cluster {
-                    self.checks.received(self.now, &message);
+                    self.checks.record_message(self.now, &message);
                 }
             }
         }
@@ -112,7 +112,7 @@ impl<M: Simulated> World<'_, M> {
     /// Encodes and decodes a message, as the real transport does.
     fn round_trip(&mut self, message: &Message) -> Message {
         let bytes = message.to_bytes();
-        self.journal.received(self.now, message, &bytes);
+        self.journal.log_message(self.now, message, &bytes);
         Message::from_bytes(bytes).expect("encoded message should decode")
     }
 

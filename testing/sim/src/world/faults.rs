@@ -128,13 +128,13 @@ impl<M: Simulated> World<'_, M> {
         self.network.reconnect(id);
         if let Some(host) = self.hosts.get_mut(&id) {
             if std::mem::take(&mut host.is_slow) {
-                host.was_slow_in = Some(host.start);
+                host.was_slow_in = Some(host.incarnation);
             }
             host.has_delayed_inbound = false;
             host.disk.set_free_space(None);
             host.disk.fail_reads(None);
             self.delay_reads(id, false);
-            self.note_failed_reads(id, "read error while running");
+            self.record_failed_reads(id, "read error while running");
             self.resume(id);
             self.schedule(id);
         }
@@ -148,7 +148,7 @@ impl<M: Simulated> World<'_, M> {
         };
         let stall = mem::take(&mut host.stall);
         if stall.is_paused {
-            self.checks.resumed(id, self.now);
+            self.checks.record_resume(id, self.now);
         }
         for event in stall.into_deferred() {
             let after = self.random.below(2 * MILLI);

@@ -56,7 +56,7 @@ impl<M: Simulated> World<'_, M> {
             process: None,
             joiner: None,
             former_members: Vec::new(),
-            start: 0,
+            incarnation: 0,
             clock: Clock::generate(self.settings.drift, random),
             wall_offset: 0,
             read_round: 0,
@@ -133,7 +133,7 @@ impl<M: Simulated> World<'_, M> {
         };
         let replica = replica.expect("settings should be valid");
         Process {
-            start: host.start,
+            incarnation: host.incarnation,
             executor,
             recorder,
             inbox: each!(&replica, replica => replica.inbox()),

@@ -162,18 +162,27 @@ impl<'a, M: Simulated> World<'a, M> {
         &self,
         holds: bool,
         invariant: &'static str,
-        what: impl FnOnce() -> String,
+        description: impl FnOnce() -> String,
     ) -> Result<(), Violation> {
-        ensure(holds, invariant, what).map_err(|violation| self.with_context(violation))
+        ensure(holds, invariant, description).map_err(|violation| self.with_context(violation))
     }
 
     /// Appends the most recent events to a violation's description.
-    pub(crate) fn with_context(&self, Violation { invariant, what }: Violation) -> Violation {
-        let what = format!(
-            "{what}\n  {}",
+    pub(crate) fn with_context(
+        &self,
+        Violation {
+            invariant,
+            description,
+        }: Violation,
+    ) -> Violation {
+        let description = format!(
+            "{description}\n  {}",
             self.journal.recent_highlights().join("\n  ")
         );
-        Violation { invariant, what }
+        Violation {
+            invariant,
+            description,
+        }
     }
 
     pub(crate) fn log_event(&mut self, text: String) {
@@ -181,8 +190,8 @@ impl<'a, M: Simulated> World<'a, M> {
     }
 
     /// Counts a coverage point.
-    pub(crate) fn reach(&mut self, what: &'static str) {
-        *self.reached.entry(what).or_default() += 1;
+    pub(crate) fn reach(&mut self, point: &'static str) {
+        *self.reached.entry(point).or_default() += 1;
     }
 
     /// Schedules an event `after` this many nanoseconds.

@@ -51,7 +51,7 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Handles a replica that is about to begin a repair.
-    pub(super) fn repairing(&mut self, id: u64, corruption: &Corruption) {
+    pub(super) fn handle_repair(&mut self, id: u64, corruption: &Corruption) {
         if self.process(id).phase == Phase::Member {
             self.host(id).joiner = None;
         } else {
@@ -66,22 +66,22 @@ impl<M: Simulated> World<'_, M> {
         if let Some(process) = &mut host.process {
             (process.phase, process.cluster_of_state) = (Phase::Repairing, None);
             host.repair = Some(repair);
-            host.start += 1;
+            host.incarnation += 1;
             self.log_event(format!("{id} begins a repair: {corruption:?}"));
         }
     }
 
     /// Handles a repair that has moved the data aside.
     pub(super) fn finish_move(&mut self, id: u64) {
-        let what = "corrupted data moved aside";
-        self.reach(what);
+        let point = "corrupted data moved aside";
+        self.reach(point);
         let repair = self.host(id).repair.take();
         let waited = repair.map_or(0, |repair| self.now - repair.started_at);
         if self.disks.is_some() && waited > 30 * self.election_nanos() {
             self.reach("repair waited more than 30 election timeouts");
         }
-        self.log_event(format!("{id}: {what}"));
-        self.host(id).start += 1;
+        self.log_event(format!("{id}: {point}"));
+        self.host(id).incarnation += 1;
     }
 
     /// Handles a repair that has failed permanently.
@@ -132,7 +132,7 @@ impl<M: Simulated> World<'_, M> {
         let is_admitted = host
             .joiner
             .is_some_and(|(new, _)| self.checks.has_admitted(new));
-        if self.disks.is_some() && !self.note_move(id, is_admitted) {
+        if self.disks.is_some() && !self.record_move(id, is_admitted) {
             return;
         }
         if !is_admitted {

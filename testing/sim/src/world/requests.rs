@@ -25,7 +25,7 @@ impl<M: Simulated> World<'_, M> {
         if !self.serves_clients(id) || host.setup.is_witness {
             return None;
         }
-        let is_slow = host.is_slow || host.was_slow_in == Some(host.start);
+        let is_slow = host.is_slow || host.was_slow_in == Some(host.incarnation);
         let has_backlog = |running: &Running<M>| {
             running.raft().last_applied() < running.raft().last().index
                 || running.leader_tasks.is_some()
@@ -34,7 +34,7 @@ impl<M: Simulated> World<'_, M> {
         Some(Submission {
             incarnation: Incarnation {
                 id,
-                start: host.start,
+                number: host.incarnation,
             },
             at: host.clock.read(self.now),
             timeout: host.setup.config.timeout,

@@ -22,13 +22,27 @@ impl<M: Simulated> World<'_, M> {
         let Some(process) = self.host(id).process_at(now) else {
             return;
         };
-        let start = process.start;
+        let incarnation = process.incarnation;
         for task in mem::take(&mut process.log_reads.released) {
-            self.enqueue(0, SimEvent::Run { id, start, task });
+            self.enqueue(
+                0,
+                SimEvent::Run {
+                    id,
+                    incarnation,
+                    task,
+                },
+            );
         }
         while let Some(task) = self.process(id).executor.take_woken() {
             let delay = self.task_delay(id, task);
-            self.enqueue(delay, SimEvent::Run { id, start, task });
+            self.enqueue(
+                delay,
+                SimEvent::Run {
+                    id,
+                    incarnation,
+                    task,
+                },
+            );
         }
         self.schedule_timer(id);
         if self.random.chance(20) {
@@ -44,10 +58,10 @@ impl<M: Simulated> World<'_, M> {
             && process.wake_at.is_none_or(|scheduled| at < scheduled)
         {
             process.wake_at = Some(at);
-            let start = process.start;
+            let incarnation = process.incarnation;
             self.enqueue(
                 at.saturating_sub(self.now).max(1),
-                SimEvent::Wake { id, start },
+                SimEvent::Wake { id, incarnation },
             );
         }
     }
@@ -55,7 +69,7 @@ impl<M: Simulated> World<'_, M> {
     /// Returns the time that a task's next poll stands for.
     fn task_delay(&mut self, id: u64, task: TaskId) -> u64 {
         let process = self.process(id);
-        let has_read = task.kind == TaskKind::ReadLog && process.log_reads.woken(task);
+        let has_read = task.kind == TaskKind::ReadLog && process.log_reads.record_wakeup(task);
         let kind = match task.kind {
             // These workers take their work at once, so that later work has to wait for it.
             TaskKind::Apply if !process.is_applying => TaskKind::Raft,
@@ -123,7 +137,7 @@ impl<M: Simulated> World<'_, M> {
     /// Polls a task, and handles everything that it has done.
     pub(crate) fn run_task(&mut self, id: u64, task: TaskId) {
         if self.process(id).phase != Phase::Member {
-            return self.advance(id, task);
+            return self.poll_nonmember(id, task);
         }
         if task.kind == TaskKind::ReadLog && !self.admit_read(id, task) {
             return;
@@ -132,7 +146,7 @@ impl<M: Simulated> World<'_, M> {
             self.handle_record(id, record);
         }
         match task.kind {
-            TaskKind::Apply => self.note_interruption(id, task),
+            TaskKind::Apply => self.record_interruption(id, task),
             TaskKind::MemberFile => self.check_old_data(id),
             _ => {}
         }
@@ -168,9 +182,9 @@ impl<M: Simulated> World<'_, M> {
             return;
         };
         match record {
-            Record::Opening => self.opening(id),
-            Record::Started(raft, injector) => self.started(id, raft, injector),
-            Record::Step(raft, outputs) => self.stepped(id, raft, outputs),
+            Record::Opening => self.handle_opening(id),
+            Record::Started(raft, injector) => self.handle_start(id, raft, injector),
+            Record::Step(raft, outputs) => self.handle_step(id, raft, outputs),
             Record::Syncing => process.is_syncing = true,
             Record::Applying => process.is_applying = true,
             Record::LogFull => self.reach("write blocked by a full disk"),
@@ -180,15 +194,15 @@ impl<M: Simulated> World<'_, M> {
                     self.reach("slow batch split for a read");
                 }
             }
-            Record::Sent(outbox) => self.sent_between_steps(id, outbox),
-            Record::Stopping(reason) => self.stopping(id, &reason),
-            Record::Repairing(corruption) => self.repairing(id, &corruption),
-            Record::Ended(error) => self.ended(id, &error),
+            Record::Sent(outbox) => self.send_between_steps(id, outbox),
+            Record::Stopping(reason) => self.handle_stopping(id, &reason),
+            Record::Repairing(corruption) => self.handle_repair(id, &corruption),
+            Record::Ended(error) => self.handle_end(id, &error),
         }
     }
 
     /// Detects that the applier has yielded in the middle of a batch, by waking itself.
-    fn note_interruption(&mut self, id: u64, applier: TaskId) {
+    fn record_interruption(&mut self, id: u64, applier: TaskId) {
         let process = self.process(id);
         let has_yielded =
             !process.is_applying && process.executor.woken().any(|task| task == applier);

@@ -38,7 +38,7 @@ impl<M: Simulated> World<'_, M> {
         if host.process.is_some() || host.is_decommissioned {
             return;
         }
-        host.start += 1;
+        host.incarnation += 1;
         (host.joiner, host.repair) = (None, None);
         host.stall = Stall::default();
         host.clock.offset = self.random.below(1 << 40);
@@ -52,7 +52,7 @@ impl<M: Simulated> World<'_, M> {
             && matches!(process.phase, Phase::Created | Phase::Opening)
             && let Some(task) = process.executor.take_woken()
         {
-            self.advance(id, task);
+            self.poll_nonmember(id, task);
         }
         self.schedule(id);
         if self.hosts[&id].setup.initializes {
@@ -61,8 +61,8 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Polls a replica that is not running as a member. The power may fail at any disk operation.
-    pub(super) fn advance(&mut self, id: u64, task: TaskId) {
-        self.note_failed_reads(id, "read error while running");
+    pub(super) fn poll_nonmember(&mut self, id: u64, task: TaskId) {
+        self.record_failed_reads(id, "read error while running");
         self.maybe_fail_power(id);
         self.hosts[&id]
             .durable
@@ -78,13 +78,13 @@ impl<M: Simulated> World<'_, M> {
             records.next_if(|first| matches!(first, Record::Sent(_)))
         {
             for message in &outbox.messages {
-                self.note_join_message(id, message, has_state);
+                self.record_join_message(id, message, has_state);
             }
             self.send_from(id, outbox);
         }
         // The power may have failed even if the replica did not detect it.
         let has_power = self.hosts[&id].disk.cancel_power_failure();
-        self.note_failed_reads(id, "read error during startup");
+        self.record_failed_reads(id, "read error during startup");
         if self.hosts[&id].disk.operations() != operations {
             self.check_moved_data(id);
             self.check_entry(id, phase, has_state);
@@ -92,7 +92,7 @@ impl<M: Simulated> World<'_, M> {
         if !has_power {
             self.lose_power_in(id, phase);
         } else if records.peek().is_none() {
-            self.wait(id);
+            self.handle_waiting(id);
         } else {
             records.for_each(|record| self.handle_record(id, record));
             self.check_old_data(id);
@@ -111,7 +111,7 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Handles a replica that is about to open its data.
-    pub(super) fn opening(&mut self, id: u64) {
+    pub(super) fn handle_opening(&mut self, id: u64) {
         self.process(id).phase = Phase::Opening;
         if self.hosts[&id].repair.is_some() {
             self.finish_move(id);
@@ -133,7 +133,7 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Records why a replica has not entered a cluster, and occasionally interrupts it.
-    fn wait(&mut self, id: u64) {
+    fn handle_waiting(&mut self, id: u64) {
         let now = self.now;
         let is_repairing = self.hosts[&id].repair.is_some();
         let process = self.process(id);
@@ -141,7 +141,7 @@ impl<M: Simulated> World<'_, M> {
         let reason = process.replica.status().joining;
         let reason = reason.expect("replica should be joining").to_string();
         self.journal
-            .detail(now, format_args!("{id} waits: {reason}"));
+            .print_detail(now, format_args!("{id} waits: {reason}"));
         self.host(id).last_error = reason;
         let allows = |fault| self.faults.may_inject(fault);
         if is_repairing && allows(Fault::Wipe) && self.random.chance(20) {
@@ -157,7 +157,7 @@ impl<M: Simulated> World<'_, M> {
         }
     }
 
-    pub(super) fn failed_to_start(&mut self, id: u64, error: &StartError) {
+    pub(super) fn handle_start_error(&mut self, id: u64, error: &StartError) {
         let text = error.to_string();
         let is_corrupt = Corruption::of_start(error).is_some();
         let needs_operator = is_corrupt && !self.hosts[&id].setup.is_self_healing;
@@ -171,7 +171,7 @@ impl<M: Simulated> World<'_, M> {
         if self.hosts[&id].disk.has_failed_operation() {
             self.stop_after_disk_failure(id, &text);
         } else if needs_operator && self.is_corrupted(id) {
-            self.found_corruption(id, &text, false);
+            self.handle_corruption(id, &text, false);
         } else if is_misplaced && self.faults.allows(Fault::Members) {
             self.log_event(format!("{id} refuses to start: {text}"));
             self.restart_later(id);
@@ -181,8 +181,8 @@ impl<M: Simulated> World<'_, M> {
         }
     }
 
-    pub(super) fn note_failed_reads(&mut self, id: u64, when: &'static str) {
-        if self.hosts[&id].disk.has_failed_to_read() {
+    pub(super) fn record_failed_reads(&mut self, id: u64, when: &'static str) {
+        if self.hosts[&id].disk.take_read_failure() {
             self.reach(when);
         }
     }
@@ -210,7 +210,7 @@ impl<M: Simulated> World<'_, M> {
         let is_in_memory = M::Kind::last_persisted(&machine).is_none();
         let incarnation = Incarnation {
             id,
-            start: host.start,
+            number: host.incarnation,
         };
         let mut machine = Probe::new(machine, host.disk.clone(), incarnation, self.ledger.clone());
         if is_in_memory && host.setup.store_interval > 0 {
@@ -230,27 +230,27 @@ impl<M: Simulated> World<'_, M> {
         Ok(machine)
     }
 
-    pub(super) fn started(&mut self, id: u64, raft: Box<Raft>, injector: Injector) {
+    pub(super) fn handle_start(&mut self, id: u64, raft: Box<Raft>, injector: Injector) {
         let process = self.process(id);
         (process.phase, process.cluster) = (Phase::Member, raft.config().cluster);
         let running = Running::new(process, raft, injector);
         let may_forget = self.may_forget(id);
         let host = self.host(id);
         let difference = host.durable.take_difference();
-        let start = host.start;
+        let incarnation = host.incarnation;
         let config = running.raft().config();
         let text = format!(
-            "{id} starts (incarnation {start}, directory {}, cluster {})",
+            "{id} starts (incarnation {incarnation}, directory {}, cluster {})",
             config.id.directory_id, config.cluster
         );
         host.running = Some(running);
-        if let Some(what) = difference.filter(|_| !may_forget) {
-            self.violate("crash recovery", format!("replica {id}: {what}"));
+        if let Some(description) = difference.filter(|_| !may_forget) {
+            self.violate("crash recovery", format!("replica {id}: {description}"));
         }
         self.log_event(text);
         self.begin_checks(id);
         self.check_started(id);
-        self.note_start(id);
+        self.record_start(id);
         if self.operator.joins.remove(&id).is_some() {
             self.operator.last_change = self.now;
         }

@@ -14,12 +14,12 @@ use crate::report::Violation;
 use crate::state_machine::Simulated;
 
 impl<M: Simulated> World<'_, M> {
-    pub(super) fn stepped(&mut self, id: u64, raft: Box<Raft>, outputs: StepOutputs) {
+    pub(super) fn handle_step(&mut self, id: u64, raft: Box<Raft>, outputs: StepOutputs) {
         if let Err(violation) = self.check_step(id, &raft, &outputs) {
-            return self.violate(violation.invariant, violation.what);
+            return self.violate(violation.invariant, violation.description);
         }
-        self.note_disk_work(id, &raft, &outputs);
-        self.note_snapshots(id, &outputs);
+        self.record_disk_work(id, &raft, &outputs);
+        self.record_snapshots(id, &outputs);
         if let Some(point) = witness_coverage_point(self.member(id).raft(), &raft, &outputs) {
             self.reach(point);
         }
@@ -37,7 +37,7 @@ impl<M: Simulated> World<'_, M> {
             self.check_first_commit(id);
         }
         if state == State::Leader && cluster == self.cluster {
-            self.note_leader(id, term);
+            self.record_leader(id, term);
             self.schedule_change_partition(id);
         }
         self.observe_volume(id);
@@ -46,11 +46,11 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Checks and sends the log worker's acknowledgments, or the notices of a stopping leader.
-    pub(super) fn sent_between_steps(&mut self, id: u64, outbox: Outbox) {
+    pub(super) fn send_between_steps(&mut self, id: u64, outbox: Outbox) {
         if let Some(checks) = self.checks_of(id)
-            && let Err(violation) = checks.synced(ReplicaId(id), &outbox.messages)
+            && let Err(violation) = checks.check_sync(ReplicaId(id), &outbox.messages)
         {
-            return self.violate(violation.invariant, violation.what);
+            return self.violate(violation.invariant, violation.description);
         }
         self.send_from(id, outbox);
     }
@@ -86,10 +86,10 @@ impl<M: Simulated> World<'_, M> {
             write: outputs.write.as_ref(),
         };
         self.checks_of(id)
-            .map_or(Ok(()), |checks| checks.stepped(&step))
+            .map_or(Ok(()), |checks| checks.check_step(&step))
     }
 
-    fn note_disk_work(&mut self, id: u64, raft: &Raft, outputs: &StepOutputs) {
+    fn record_disk_work(&mut self, id: u64, raft: &Raft, outputs: &StepOutputs) {
         if outputs.write.is_some() && self.process(id).is_syncing {
             self.reach("write issued during sync");
         }
@@ -103,11 +103,11 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Schedules a fault if the member has begun to receive a snapshot.
-    fn note_snapshots(&mut self, id: u64, outputs: &StepOutputs) {
+    fn record_snapshots(&mut self, id: u64, outputs: &StepOutputs) {
         let member = self.member(id);
         member.installs += u64::from(outputs.installs_snapshot);
         let messages = outputs.outbox.messages.iter();
-        let points = Vec::from_iter(messages.filter_map(|sent| member.note_snapshot_reply(sent)));
+        let points = Vec::from_iter(messages.filter_map(|sent| member.record_snapshot_reply(sent)));
         member.snapshot_probes.extend(&outputs.snapshot_probes);
         for point in points {
             self.reach(point);
@@ -116,7 +116,7 @@ impl<M: Simulated> World<'_, M> {
         }
     }
 
-    fn note_leader(&mut self, id: u64, term: u64) {
+    fn record_leader(&mut self, id: u64, term: u64) {
         match self.leaders.insert(term, id) {
             Some(other) if other != id => {
                 let text = format!("replicas {other} and {id} are both leader of term {term}");

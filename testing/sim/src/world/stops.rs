@@ -21,7 +21,7 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Handles a member that has stopped, although its workers may still be running.
-    pub(super) fn stopping(&mut self, id: u64, reason: &StopReason) {
+    pub(super) fn handle_stopping(&mut self, id: u64, reason: &StopReason) {
         propagate_panic(reason);
         self.process(id).log_reads.stop();
         self.check_old_data(id);
@@ -34,14 +34,14 @@ impl<M: Simulated> World<'_, M> {
             StopReason::Removed
             | StopReason::Replaced
             | StopReason::ClusterConflict { .. }
-            | StopReason::ClusterLostEntries { .. } => self.stopped_by_peer(id, reason),
-            _ => self.failed(id, reason),
+            | StopReason::ClusterLostEntries { .. } => self.handle_stop_by_peer(id, reason),
+            _ => self.handle_failure(id, reason),
         }
         self.host(id).running = None;
     }
 
     /// Handles a replica that has stopped permanently.
-    pub(super) fn ended(&mut self, id: u64, error: &StartError) {
+    pub(super) fn handle_end(&mut self, id: u64, error: &StartError) {
         if let StartError::Stopped(reason) = error {
             propagate_panic(reason);
         }
@@ -62,9 +62,9 @@ impl<M: Simulated> World<'_, M> {
             }
             // The reason has already been checked.
             StartError::Stopped(_) if was_member => return,
-            StartError::NotAccepted { .. } => return self.failed_to_start(id, error),
+            StartError::NotAccepted { .. } => return self.handle_start_error(id, error),
             _ if is_repairing => return self.abandon_repair(id, error),
-            _ => return self.failed_to_start(id, error),
+            _ => return self.handle_start_error(id, error),
         }
         // The shutdown may have outlasted the restart at the end of the fault phase.
         if !self.faults.are_active {
@@ -72,7 +72,7 @@ impl<M: Simulated> World<'_, M> {
         }
     }
 
-    fn stopped_by_peer(&mut self, id: u64, reason: &StopReason) {
+    fn handle_stop_by_peer(&mut self, id: u64, reason: &StopReason) {
         if matches!(reason, StopReason::Removed | StopReason::Replaced) {
             self.check_removal(id);
         }
@@ -108,14 +108,14 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Handles a member that stopped with an error.
-    fn failed(&mut self, id: u64, reason: &StopReason) {
+    fn handle_failure(&mut self, id: u64, reason: &StopReason) {
         let is_repairable = Corruption::of(reason).is_some();
         if self.hosts[&id].disk.has_failed_operation() && !is_repairable {
             // It is restarted once its workers have finished.
-            return self.note_fault();
+            return self.record_fault();
         }
         if self.disks.is_some() && matches!(reason, StopReason::Diverged { .. }) {
-            self.note_divergence(id);
+            self.record_divergence(id);
         }
         self.handle_error(id, &reason.to_string(), is_repairable);
     }
@@ -125,7 +125,7 @@ impl<M: Simulated> World<'_, M> {
         if self.hosts[&id].disk.has_failed_operation() {
             self.stop_after_disk_failure(id, error);
         } else if self.is_corrupted(id) {
-            self.found_corruption(id, error, is_repairable);
+            self.handle_corruption(id, error, is_repairable);
         } else {
             self.violate(
                 "no unexpected stops",
@@ -140,7 +140,7 @@ impl<M: Simulated> World<'_, M> {
         self.reach("replica stopped by a disk failure");
         self.log_event(format!("{id} stops: {error}"));
         self.restart_later(id);
-        self.note_fault();
+        self.record_fault();
         let disk = &self.hosts[&id].disk;
         if disk.has_lost_power() {
             disk.cut_power(&mut self.random);

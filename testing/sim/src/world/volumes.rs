@@ -84,7 +84,7 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Records a fault, after which the cluster may stop committing.
-    pub(crate) fn note_fault(&mut self) {
+    pub(crate) fn record_fault(&mut self) {
         if let Some(disks) = &mut self.disks {
             disks.watch = CommitWatch {
                 appended: self.checks.longest_log().max(self.checks.committed()),
@@ -109,7 +109,7 @@ impl<M: Simulated> World<'_, M> {
 
     /// Records that a replica has stopped because of its digest. If its state has not
     /// diverged, the stop is reported as unexpected.
-    pub(super) fn note_divergence(&mut self, id: u64) {
+    pub(super) fn record_divergence(&mut self, id: u64) {
         if self.has_diverged(id) {
             self.reach("divergence detected");
             let volume = self.volume(id);
@@ -187,7 +187,7 @@ impl<M: Simulated> World<'_, M> {
 
     /// Records that a repair is moving data aside, and returns whether the data belongs to the
     /// cluster under test. That cluster must not replace the intact state of another one.
-    pub(super) fn note_move(&mut self, id: u64, is_admitted: bool) -> bool {
+    pub(super) fn record_move(&mut self, id: u64, is_admitted: bool) -> bool {
         let has_cluster = self.cluster != 0;
         let volume = self.volume(id);
         let has_no_log = volume.directory_id.is_none();
@@ -248,7 +248,7 @@ impl<M: Simulated> World<'_, M> {
         let is_mounted = self.hosts[&id].disk.is_mounted();
         let is_alone = self.initial_members.len() == 1 && self.member_file(id).is_none();
         let volume = self.volume(id);
-        let what = match error {
+        let point = match error {
             StartError::NotMounted { .. } if !is_mounted => "missing volume detected",
             _ if volume.owner.is_some_and(|owner| owner != id) => {
                 "volume of another member rejected"
@@ -270,7 +270,7 @@ impl<M: Simulated> World<'_, M> {
             }
             _ => return false,
         };
-        self.reach(what);
+        self.reach(point);
         self.log_event(format!("{id} refuses to start: {error}"));
         self.host(id).last_error = error.to_string();
         true
