@@ -209,8 +209,10 @@ impl<'a> Search<'a> {
     /// they take effect after it are explored in a later step.
     fn configurations_with(&self, index: usize) -> BTreeSet<Configuration> {
         let mut result = BTreeSet::new();
-        let configurations = self.configurations.iter().cloned();
-        let mut unfinished: Vec<Configuration> = configurations
+        let mut unfinished: Vec<Configuration> = self
+            .configurations
+            .iter()
+            .cloned()
             .map(|configuration| self.with_pending_reads(configuration))
             .collect();
         let mut visited: BTreeSet<Configuration> = unfinished.iter().cloned().collect();

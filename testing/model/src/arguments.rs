@@ -63,17 +63,18 @@ pub(crate) struct Arguments {
 impl Arguments {
     /// Returns the settings and bounds to explore, smallest first.
     pub(crate) fn clusters(&self) -> Vec<Cluster> {
-        let settings = Setting::ALL.into_iter();
-        let settings =
-            settings.filter(|setting| self.setting.is_none_or(|selected| selected == *setting));
-        let all = settings.flat_map(|setting| {
-            let all = self.bounds_of(setting).into_iter();
-            all.map(move |bounds| Cluster {
-                setting,
-                bounds: self.with_overrides(bounds),
-            })
-        });
-        all.collect()
+        let settings = match self.setting {
+            Some(setting) => vec![setting],
+            None => Setting::ALL.to_vec(),
+        };
+        let mut clusters = Vec::new();
+        for setting in settings {
+            for bounds in self.bounds_of(setting) {
+                let bounds = self.with_overrides(bounds);
+                clusters.push(Cluster { setting, bounds });
+            }
+        }
+        clusters
     }
 
     fn bounds_of(&self, setting: Setting) -> Vec<Bounds> {

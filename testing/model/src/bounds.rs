@@ -60,7 +60,10 @@ macro_rules! setters {
     };
 }
 
-setters! { timeouts heartbeats crashes wipes stragglers duplicates proposals changes reads compactions slips }
+setters! {
+    timeouts heartbeats crashes wipes stragglers duplicates proposals changes reads compactions
+    slips
+}
 
 impl fmt::Display for Bounds {
     /// Lists the events that the bounds allow.

@@ -50,9 +50,9 @@ impl Disk {
     fn compact_to(&mut self, base: &SnapshotMeta) {
         let dropped = base.position.index - self.base.position.index;
         if self.holds(base.position) {
-            drop(self.entries.drain(..dropped as usize))
+            self.entries.drain(..dropped as usize);
         } else {
-            self.entries.clear()
+            self.entries.clear();
         }
         self.base = base.clone();
     }

@@ -82,14 +82,20 @@ impl History {
     }
 
     pub(crate) fn committed_terms(&self) -> usize {
-        let terms = self.committed.iter();
-        let terms: BTreeSet<u64> = terms.map(|commit| commit.entry.position.term).collect();
+        let terms: BTreeSet<u64> = self
+            .committed
+            .iter()
+            .map(|commit| commit.entry.position.term)
+            .collect();
         terms.len()
     }
 
     pub(crate) fn has_change(&self) -> bool {
-        let mut memberships = self.committed.iter().rev();
-        let newest = memberships.find_map(|commit| commit.entry.membership());
+        let newest = self
+            .committed
+            .iter()
+            .rev()
+            .find_map(|commit| commit.entry.membership());
         newest.is_some_and(|newest| newest.version > 2 && !newest.is_joint())
     }
 
@@ -201,8 +207,10 @@ impl History {
         let prefix = prefix.ok_or(Invariant::Snapshots)?;
         let last = prefix.last().map(|commit| commit.entry.position);
         ensure(last == Some(base.position), Invariant::Snapshots)?;
-        let mut memberships = prefix.iter().rev();
-        let newest = memberships.find_map(|commit| commit.entry.membership());
+        let newest = prefix
+            .iter()
+            .rev()
+            .find_map(|commit| commit.entry.membership());
         let is_same = newest.is_none_or(|newest| newest == base.membership);
         ensure(is_same, Invariant::Snapshots)
     }

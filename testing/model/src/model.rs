@@ -133,7 +133,10 @@ impl Cluster {
         let [one, two, three] = IDS;
         let mut state = self.after(&self.after_election(), Action::Propose(one));
         while !state.history.has_command() {
-            let is_for_two = |action: &Action| matches!(action, Action::Deliver(envelope) if envelope.link().1 == two);
+            let is_for_two = |action: &Action| match action {
+                Action::Deliver(envelope) => envelope.link().1 == two,
+                _ => false,
+            };
             let next = syncs(&state)
                 .chain(deliveries(&state))
                 .find(|action| !is_for_two(action));
@@ -203,15 +206,15 @@ impl Cluster {
         let mut next = state.clone();
         let result = catch_unwind(AssertUnwindSafe(|| self.apply_action(&mut next, action)));
         match result {
-            Ok(Some(())) => next.normalize(),
-            Ok(None) => return None,
+            Ok(true) => next.normalize(),
+            Ok(false) => return None,
             Err(_) => next.violation = Some(Invariant::Panic),
         }
         Some(next)
     }
 
-    /// Applies an event. Returns `None` if the event changes nothing.
-    fn apply_action(&self, state: &mut State, action: &Action) -> Option<()> {
+    /// Applies an event. Returns `false` if the event changes nothing.
+    fn apply_action(&self, state: &mut State, action: &Action) -> bool {
         match action {
             Action::Deliver(envelope) => {
                 state.dequeue(envelope);
@@ -226,7 +229,9 @@ impl Cluster {
                 state.delayed.retain(|other| other != envelope);
                 // Delivering a message that has no effect is equivalent to losing the message, and
                 // that case is already explored.
-                state.deliver(envelope).then_some(())?;
+                if !state.deliver(envelope) {
+                    return false;
+                }
             }
             Action::Duplicate(envelope) => {
                 state.budget.duplicates -= 1;
@@ -263,7 +268,9 @@ impl Cluster {
                     is_added = effects.is_some();
                     effects.unwrap_or_default()
                 });
-                is_added.then_some(())?;
+                if !is_added {
+                    return false;
+                }
             }
             Action::Accept(member, joiner) => {
                 let committed = state.replica(*member).raft.committed_membership();
@@ -290,7 +297,7 @@ impl Cluster {
                 state.propose(*id, Proposal::changes(changes));
             }
         }
-        Some(())
+        true
     }
 }
 
@@ -391,7 +398,10 @@ impl Model for Cluster {
             _ => vec![self.after_election()],
         };
         let budget = self.bounds;
-        Vec::from_iter(states.into_iter().map(|state| State { budget, ..state }))
+        states
+            .into_iter()
+            .map(|state| State { budget, ..state })
+            .collect()
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {

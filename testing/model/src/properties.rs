@@ -67,13 +67,15 @@ fn invariant<const NUMBER: usize>() -> Property<Cluster> {
 
 /// Returns whether the property with this name is an invariant.
 pub(crate) fn is_invariant(name: &str) -> bool {
-    let mut all = properties().into_iter();
-    all.any(|property| property.name == name && property.expectation == Expectation::Always)
+    properties()
+        .into_iter()
+        .any(|property| property.name == name && property.expectation == Expectation::Always)
 }
 
 /// Returns the names of the situations that a search through all settings must reach.
 pub fn must_be_reached() -> Vec<&'static str> {
-    let all = properties().into_iter();
-    let selected = all.filter(|property| property.expectation == Expectation::Sometimes);
+    let selected = properties()
+        .into_iter()
+        .filter(|property| property.expectation == Expectation::Sometimes);
     selected.map(|property| property.name).collect()
 }

@@ -53,11 +53,10 @@ impl Reads {
             };
             ensure(replica_id == replica.id(), Invariant::Reads)?;
             ensure((before..=committed).contains(index), Invariant::Reads)?;
-            let is_leader = replica.raft.state() == State::Leader;
-            self.paths.insert(match is_leader {
-                true if requested_now == Some(*ticket) => ReadPath::Lease,
-                true => ReadPath::Leader,
-                false => ReadPath::Follower,
+            self.paths.insert(match replica.raft.state() {
+                State::Leader if requested_now == Some(*ticket) => ReadPath::Lease,
+                State::Leader => ReadPath::Leader,
+                _ => ReadPath::Follower,
             });
         }
         Ok(())

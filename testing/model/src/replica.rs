@@ -156,8 +156,10 @@ impl Replica {
         let outputs = self.raft.outputs(at(self.clock));
         let messages = outputs.messages.into_iter().map(|message| *message);
         effects.messages.extend(messages);
-        let reads = outputs.reads.into_iter();
-        let confirmed = reads.filter_map(|(ticket, index)| Some((ticket, index.ok()?)));
+        let confirmed = outputs
+            .reads
+            .into_iter()
+            .filter_map(|(ticket, index)| Some((ticket, index.ok()?)));
         effects.reads.extend(confirmed);
         if let Some(write) = outputs.write {
             self.with_pending.persist(&write);

@@ -89,9 +89,9 @@ impl World {
         let lease = words.option("lease").filter(|_| !is_restart);
         let promised = lease.map_or(Duration::ZERO, time);
         let promised = promised.as_nanos() as u64;
-        self.hosts
-            .values_mut()
-            .for_each(|host| host.clock += promised);
+        for host in self.hosts.values_mut() {
+            host.clock += promised;
+        }
         if let Some(leader) = leader {
             self.with_verbosity(Verbosity::Nothing, |world| {
                 world.elect(leader, &ids);
@@ -141,9 +141,13 @@ impl World {
     pub(crate) fn accept_joiners(&mut self, id: u64) {
         let is_connected =
             |other| !self.cut.contains(&(id, other)) && !self.cut.contains(&(other, id));
-        let joiners = self.hosts.iter();
-        let joiners = joiners.filter(|(other, host)| host.is_joining && is_connected(**other));
-        for joiner in Vec::from_iter(joiners.map(|(other, _)| *other)) {
+        let joiners: Vec<u64> = self
+            .hosts
+            .iter()
+            .filter(|(other, host)| host.is_joining && is_connected(**other))
+            .map(|(other, _)| *other)
+            .collect();
+        for joiner in joiners {
             let committed = self.host(id).raft().committed_membership();
             let host = self.host(joiner);
             if committed.membership.contains(host.config.id) {

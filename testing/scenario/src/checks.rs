@@ -199,8 +199,12 @@ impl World {
             let id = MemberId::new(member.id, member.directory_id.unwrap_or(0));
             let promoted = member.replacement.filter(|new| new.is_promoted);
             let next_id = promoted.map_or(id, |new| MemberId::new(member.id, new.directory_id));
-            old.extend((member.role == Some(Role::Voter)).then_some(id));
-            new.extend((member.next_role == Some(Role::Voter)).then_some(next_id));
+            if member.role == Some(Role::Voter) {
+                old.push(id);
+            }
+            if member.next_role == Some(Role::Voter) {
+                new.push(next_id);
+            }
         }
         let is_majority = |ids: &Vec<MemberId>| 2 * ids.iter().filter(holds).count() > ids.len();
         is_majority(&old) && is_majority(&new)

@@ -357,8 +357,10 @@ impl World {
 
     fn change_input(&mut self, words: &Words<'_>) -> Input {
         let directory_of = |id| Some(self.hosts.get(&id)?.config.id.directory_id);
-        let changes = words.words[2..].iter();
-        let changes: Vec<Change> = changes.map(|word| change(word, directory_of)).collect();
+        let changes: Vec<Change> = words.words[2..]
+            .iter()
+            .map(|word| change(word, directory_of))
+            .collect();
         let ticket = self.ticket(&words.words[2..].join(" "));
         let proposal = Proposal {
             members_version: words.number("expecting"),
@@ -383,9 +385,9 @@ impl World {
             Some(nth) => {
                 let offset = number(nth) as usize - 1;
                 if words.words.get(3) == Some(&"kept") {
-                    return Vec::from_iter(waiting.get(offset).cloned());
+                    return waiting.get(offset).cloned().into_iter().collect();
                 }
-                Vec::from_iter(waiting.remove(offset))
+                waiting.remove(offset).into_iter().collect()
             }
             None => std::mem::take(waiting).into(),
         }
@@ -426,7 +428,9 @@ impl World {
             }
         }
         let host = self.host(id);
-        if let (Some(raft), false) = (&host.raft, host.is_leader()) {
+        if let Some(raft) = &host.raft
+            && !host.is_leader()
+        {
             // The randomized timer of a learner runs for up to three election timeouts.
             let longest = 3 * raft.election_timeout().as_nanos() as u64;
             self.wake_after(id, longest);
@@ -480,7 +484,9 @@ impl World {
             let next = ids.iter().map(|id| (until(id), *id)).min();
             let (wait, first) = next.expect("cluster should not be empty");
             let elapsed = wait.min(remaining);
-            ids.iter().for_each(|&id| self.host(id).clock += elapsed);
+            for &id in ids {
+                self.host(id).clock += elapsed;
+            }
             if wait > remaining {
                 return;
             }

@@ -154,8 +154,8 @@ impl Host {
             return;
         }
         let now = self.now();
-        let raft = Raft::new(self.config.clone(), self.disk.restored(), now);
-        let raft = raft.expect("timeouts should be valid");
+        let raft = Raft::new(self.config.clone(), self.disk.restored(), now)
+            .expect("timeouts should be valid");
         self.shown_committed = raft.commit_index();
         self.raft = Some(raft);
         self.starts += 1;
@@ -220,9 +220,9 @@ impl Host {
     /// Returns the contents that the disk will have after all pending writes.
     pub fn disk_after_writes(&self) -> Disk {
         let mut disk = self.disk.clone();
-        self.writes
-            .iter()
-            .for_each(|(write, _)| disk.persist(write.clone()));
+        for (write, _) in &self.writes {
+            disk.persist(write.clone());
+        }
         disk
     }
 

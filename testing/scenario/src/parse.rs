@@ -16,13 +16,15 @@ pub struct Words<'a> {
 
 impl<'a> Words<'a> {
     pub fn parse(line: &'a str) -> Self {
-        let (options, words) = line.split_whitespace().partition(|word| word.contains('='));
-        let options: Vec<&str> = options;
-        let options = options.iter().filter_map(|word| word.split_once('='));
-        Self {
-            words,
-            options: options.collect(),
+        let mut words = Vec::new();
+        let mut options = Vec::new();
+        for word in line.split_whitespace() {
+            match word.split_once('=') {
+                Some(option) => options.push(option),
+                None => words.push(word),
+            }
         }
+        Self { words, options }
     }
 
     pub fn word(&self, offset: usize) -> &'a str {

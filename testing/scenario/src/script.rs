@@ -19,10 +19,10 @@ impl Run {
         let mut steps = Vec::new();
         let mut is_safe = true;
         for step in text.trim_end().split("\n\n") {
-            let actual;
-            (actual, is_safe) = run_step(&mut world, step);
+            let (actual, is_step_safe) = run_step(&mut world, step);
             steps.push((format!("{step}\n"), actual));
-            if !is_safe {
+            if !is_step_safe {
+                is_safe = false;
                 break;
             }
         }
@@ -50,8 +50,11 @@ impl Run {
     }
 
     fn actual(&self, count: usize) -> String {
-        let steps = self.steps[..count].iter().map(|(_, actual)| &**actual);
-        Vec::from_iter(steps).join("\n")
+        let steps: Vec<&str> = self.steps[..count]
+            .iter()
+            .map(|(_, actual)| actual.as_str())
+            .collect();
+        steps.join("\n")
     }
 }
 

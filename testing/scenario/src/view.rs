@@ -55,8 +55,10 @@ pub struct MessageView {
 impl World {
     /// Returns the state of each replica, in the order of their IDs.
     pub fn replicas(&self) -> Vec<ReplicaView> {
-        let hosts = self.hosts.iter();
-        hosts.map(|(id, host)| replica(*id, host)).collect()
+        self.hosts
+            .iter()
+            .map(|(id, host)| replica(*id, host))
+            .collect()
     }
 
     /// Returns the pending messages, link by link.
@@ -105,7 +107,10 @@ fn entry(entry: &Entry) -> EntryView {
             Some(membership) if membership.is_joint() => "joint".into(),
             _ => "config".into(),
         },
-        _ => "no-op".into(),
+        EntryKind::Noop => "no-op".into(),
+        EntryKind::Session => "session".into(),
+        EntryKind::Digest => "digest".into(),
+        EntryKind::Wake => "timer".into(),
     };
     let position = entry.position;
     EntryView { position, content }

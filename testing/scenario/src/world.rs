@@ -152,11 +152,10 @@ impl World {
         let before = self.host(id).disk_after_writes().hard_state;
         let outputs = self.host(id).outputs();
         let mut inputs = Vec::new();
-        // Omit `FollowerMatched`, which every new leader reports for every follower.
-        let is_shown = |event: &&RaftEvent| !matches!(event, RaftEvent::FollowerMatched(_));
-        for event in outputs.events.iter().filter(is_shown) {
+        for event in &outputs.events {
             let line = format!("{id} {}", transcript::event(event));
             match event {
+                // Every new leader reports this for every follower.
                 RaftEvent::FollowerMatched(_) => {}
                 RaftEvent::ElectionStarted(_)
                 | RaftEvent::VoteRejected(..)
@@ -313,9 +312,9 @@ impl World {
         let mut delivered = false;
         for link in self.links.keys().copied().collect::<Vec<_>>() {
             let waiting = std::mem::take(self.links.get_mut(&link).expect("link should exist"));
-            let (now, later) = waiting.into_iter().partition(&is_selected);
+            let (now, later): (VecDeque<_>, _) = waiting.into_iter().partition(&is_selected);
             *self.links.get_mut(&link).expect("link should exist") = later;
-            for message in now as VecDeque<Message> {
+            for message in now {
                 delivered = true;
                 self.deliver(link.1, message);
             }

@@ -1,7 +1,6 @@
 //! The ways in which the initial members create a cluster. Replica 1 is always the founder.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 
 use littleraft_testing::internal::random::Random;
 

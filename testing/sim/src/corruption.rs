@@ -59,7 +59,8 @@ impl Corruption {
                 Self::Zeros => bytes[start..end].fill(0),
                 Self::Truncated => bytes.truncate(at),
                 Self::ZeroedTail => bytes[at..].fill(0),
-                _ => bytes[start..end].fill_with(|| random.next() as u8),
+                Self::Garbage => bytes[start..end].fill_with(|| random.next() as u8),
+                Self::Gone => unreachable!("a deleted file should not be modified"),
             }
             let is_sector = matches!(self, Self::Zeros | Self::Garbage);
             Some(if is_sector { start } else { at })

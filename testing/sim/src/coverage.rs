@@ -24,9 +24,9 @@ impl Coverage {
 
     /// Adds the counts of another run.
     pub fn add(&mut self, other: &Self) {
-        other
-            .counts()
-            .for_each(|(name, count)| self.count(name, count));
+        for (name, count) in other.counts() {
+            self.count(name, count);
+        }
     }
 
     /// Returns the name and count of each coverage point.

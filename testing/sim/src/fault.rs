@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::fmt::Debug;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -230,6 +229,15 @@ impl FaultState {
         self.allowed.allows(fault)
     }
 
+    /// Returns those of `faults` that the run allows.
+    pub(crate) fn allowed_among(&self, faults: &[Fault]) -> Vec<Fault> {
+        faults
+            .iter()
+            .copied()
+            .filter(|fault| self.allows(*fault))
+            .collect()
+    }
+
     /// Returns whether this fault may be injected at a random time now.
     pub(crate) fn may_inject(&self, fault: Fault) -> bool {
         self.are_active && self.allows(fault)
@@ -258,8 +266,10 @@ impl FromStr for Faults {
 
 impl fmt::Display for Faults {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() {
+            return f.write_str("none");
+        }
         let names: Vec<String> = self.0.iter().map(|fault| fault.flag()).collect();
-        f.write_str(if names.is_empty() { "none" } else { "" })?;
         f.write_str(&names.join(","))
     }
 }

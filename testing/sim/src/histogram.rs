@@ -71,8 +71,10 @@ impl RawStateMachine for Histogram {
         self.1 = None;
     }
     fn snapshot(&self) -> io::Result<Vec<u8>> {
-        let pairs = self.0.iter();
-        let pairs = pairs.flat_map(|(byte, count)| [*byte].into_iter().chain(count.to_le_bytes()));
+        let pairs = self
+            .0
+            .iter()
+            .flat_map(|(byte, count)| [*byte].into_iter().chain(count.to_le_bytes()));
         let deadline = self.1.into_iter().flat_map(u64::to_le_bytes);
         Ok(pairs.chain(deadline).collect())
     }

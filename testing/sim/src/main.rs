@@ -35,5 +35,9 @@ fn main() -> ExitCode {
     in_order(arguments.range(), arguments.jobs(), run, visit);
     print::tally(&tally, started_at.elapsed(), &arguments);
     let is_uncovered = arguments.coverage && tally.coverage.first_missed().is_some();
-    ExitCode::from(u8::from(!tally.failed.is_empty() || is_uncovered))
+    if tally.failed.is_empty() && !is_uncovered {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    }
 }

@@ -22,8 +22,9 @@ pub(crate) struct Tally {
 impl Tally {
     pub(crate) fn add(&mut self, report: &Report) {
         self.seeds += 1;
-        let is_failed = report.violation.is_some();
-        self.failed.extend(is_failed.then_some(report.seed));
+        if report.violation.is_some() {
+            self.failed.push(report.seed);
+        }
         self.simulated_nanos += report.virtual_nanos;
         self.operations += report.acknowledged + report.reads + report.refused + report.unknown;
         self.hash = (self.hash ^ report.hash).wrapping_mul(0x0100_0000_01b3);

@@ -75,8 +75,9 @@ fn check_delivery<C: Cluster>(
 /// Starts a transport, and returns the messages that it delivers.
 fn start(transport: &mut impl Cluster, address: &str) -> Result<Receiver<Message>, Violation> {
     let (sender, delivered) = channel();
-    let started = transport.start(channel_inbox(address, sender));
-    started.map_err(|error| violation(START, error))?;
+    transport
+        .start(channel_inbox(address, sender))
+        .map_err(|error| violation(START, error))?;
     Ok(delivered)
 }
 
@@ -89,7 +90,8 @@ fn check_arrival(
     requirement: &'static str,
 ) -> Result<(), Violation> {
     let started_at = Instant::now();
-    inbox.try_iter().for_each(drop);
+    // Discard the messages of earlier steps.
+    while inbox.try_recv().is_ok() {}
     for number in 1.. {
         from.send(address, message(to, number, bytes).into());
         thread::sleep(Duration::from_millis(10));
@@ -110,7 +112,7 @@ fn check_arrival(
 
 /// Returns a message whose payload has the given size and is derived from `number`.
 fn message(to: u64, number: u64, bytes: usize) -> Message {
-    let from = 3 - to.min(2);
+    let from = if to == 1 { 2 } else { 1 };
     let pattern = number.to_le_bytes();
     let payload: Vec<u8> = pattern.iter().copied().cycle().take(bytes).collect();
     let proposal = Proposal::new(EntryKind::Command, 0, payload.into());

@@ -52,8 +52,10 @@ pub(super) fn check<C: Cluster>(
     let second = start(builder(2).members(members), REJOINS)?;
     wait_until_voter(&second, REJOINS)?;
     for replica in [first, second, third] {
-        let stopped = replica.stop().wait();
-        stopped.map_err(|reason| violation(REJOINS, reason))?;
+        replica
+            .stop()
+            .wait()
+            .map_err(|reason| violation(REJOINS, reason))?;
     }
     Ok(())
 }
@@ -63,17 +65,23 @@ fn start(
     builder: Builder<Buffer>,
     requirement: &'static str,
 ) -> Result<Replica<Buffer>, Violation> {
-    let started = builder.start(Buffer::default);
-    started.map_err(|error| violation(requirement, error))
+    builder
+        .start(Buffer::default)
+        .map_err(|error| violation(requirement, error))
 }
 
 /// Waits until the replica has caught up and is a voter.
 fn wait_until_voter(replica: &Replica<Buffer>, requirement: &'static str) -> Result<(), Violation> {
     retry(requirement, || {
-        let read = replica.read(|_| ()).wait();
-        read.map_err(|error| error.to_string())?;
-        let is_voter = replica.status().is_voter;
-        is_voter.then_some(()).ok_or("it is not a voter".to_owned())
+        replica
+            .read(|_| ())
+            .wait()
+            .map_err(|error| error.to_string())?;
+        if replica.status().is_voter {
+            Ok(())
+        } else {
+            Err("it is not a voter".to_owned())
+        }
     })
 }
 

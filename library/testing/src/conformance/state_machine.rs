@@ -138,8 +138,9 @@ where
         step.finish(&mut machine, COMMANDS)?;
         step.apply(&mut other, COMMANDS)?;
 
-        let synced = machine.sync();
-        synced.map_err(|error| step.violation(DURABLE, error))?;
+        machine
+            .sync()
+            .map_err(|error| step.violation(DURABLE, error))?;
         let committed = step.committed();
         step.compare(DURABLE, "commits", &committed, &machine.last_persisted())?;
         machine = reopen(machine, DURABLE)?;
@@ -160,8 +161,9 @@ fn expect_empty(
     expected: bool,
     what: &str,
 ) -> Result<(), Violation> {
-    let is_empty = machine.is_empty();
-    let is_empty = is_empty.map_err(|error| violation(EMPTY, error))?;
+    let is_empty = machine
+        .is_empty()
+        .map_err(|error| violation(EMPTY, error))?;
     ensure(is_empty == expected, EMPTY, || {
         format!("it returned {is_empty} for {what}")
     })
@@ -205,8 +207,9 @@ impl Step {
         requirement: &'static str,
     ) -> Result<M::Response, Violation> {
         let command = (M::COMMAND_ENCODING.decode)(&self.command);
-        let response = command.and_then(|command| machine.apply(command, &self.context));
-        response.map_err(|error| self.violation(requirement, error))
+        command
+            .and_then(|command| machine.apply(command, &self.context))
+            .map_err(|error| self.violation(requirement, error))
     }
 
     /// Commits the applied command, and then fires the timer if it is due.
@@ -296,12 +299,13 @@ fn restore<M: RawStateMachine>(
     requirement: &'static str,
 ) -> Result<M, Violation> {
     let mut bytes = Vec::new();
-    let written = snapshot.write_to(&mut bytes);
-    written
+    snapshot
+        .write_to(&mut bytes)
         .map_err(|error| violation(requirement, format!("writing a snapshot failed: {error}")))?;
-    let read = machine.restore(&mut &bytes[..]);
-    read.map_err(|error| violation(requirement, format!("restoring a snapshot failed: {error}")))?;
-    let committed = M::Kind::commit(&mut machine, LogId::default(), &LibraryState::default());
-    committed.map_err(|error| violation(requirement, format!("committing failed: {error}")))?;
+    machine
+        .restore(&mut &bytes[..])
+        .map_err(|error| violation(requirement, format!("restoring a snapshot failed: {error}")))?;
+    M::Kind::commit(&mut machine, LogId::default(), &LibraryState::default())
+        .map_err(|error| violation(requirement, format!("committing failed: {error}")))?;
     Ok(machine)
 }

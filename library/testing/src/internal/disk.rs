@@ -202,8 +202,9 @@ impl SimDisk {
     /// Returns the contents of all files.
     pub fn contents(&self) -> BTreeMap<PathBuf, Vec<u8>> {
         let state = self.state();
-        let files = state.live.iter();
-        files
+        state
+            .live
+            .iter()
             .map(|(path, id)| (path.clone(), state.files[*id].bytes.clone()))
             .collect()
     }
@@ -401,7 +402,9 @@ impl File {
 
 impl State {
     fn reset_faults(&mut self) {
-        (self.failure, self.has_lost_power, self.has_failed_operation) = (None, false, false);
+        self.failure = None;
+        self.has_lost_power = false;
+        self.has_failed_operation = false;
         self.locks.clear();
     }
 
@@ -463,8 +466,12 @@ impl State {
 
 impl Disk for SimDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let id = self.state().live.get(path).copied();
-        let id = id.ok_or(io::ErrorKind::NotFound)?;
+        let id = self
+            .state()
+            .live
+            .get(path)
+            .copied()
+            .ok_or(io::ErrorKind::NotFound)?;
         Ok(Arc::new(self.file(path, id)))
     }
 
@@ -495,7 +502,7 @@ impl Disk for SimDisk {
         }
         let paths = files.iter().flat_map(|(old, new, _)| [old, new]);
         let paths = paths.map(PathBuf::as_path).chain([from, to]);
-        let directories = BTreeSet::from_iter(paths.filter_map(Path::parent).map(PathBuf::from));
+        let directories: BTreeSet<_> = paths.filter_map(Path::parent).map(PathBuf::from).collect();
         if directories.len() > 1 {
             state.moves.push(Move { directories, files });
         }
@@ -511,8 +518,10 @@ impl Disk for SimDisk {
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let state = self.state();
-        let paths = state.live.keys();
-        let inside = paths.filter_map(|path| path.strip_prefix(dir).ok());
+        let inside = state
+            .live
+            .keys()
+            .filter_map(|path| path.strip_prefix(dir).ok());
         let names = inside.filter_map(|path| path.iter().next()?.to_str());
         let names: BTreeSet<String> = names.map(String::from).collect();
         Ok(names.into_iter().collect())
@@ -521,8 +530,10 @@ impl Disk for SimDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state();
         state.begin_operation()?;
-        let mut moves = state.moves.iter();
-        let latest = moves.rposition(|moved| moved.directories.contains(dir));
+        let latest = state
+            .moves
+            .iter()
+            .rposition(|moved| moved.directories.contains(dir));
         state.commit_moves(latest.map_or(0, |at| at + 1));
         let is_in_dir = |path: &Path| path.parent() == Some(dir);
         let state = &mut *state;

@@ -189,8 +189,11 @@ impl Executor {
     ///
     /// Panics if the task had already finished.
     pub fn poll(&mut self, id: TaskId) -> Poll<()> {
-        let position = self.tasks.iter().position(|task| task.id == id);
-        let position = position.expect("task should not have finished");
+        let position = self
+            .tasks
+            .iter()
+            .position(|task| task.id == id)
+            .expect("task should not have finished");
         let task = &mut self.tasks[position];
         task.is_taken = false;
         task.signal.is_woken.store(false, Ordering::Relaxed);
@@ -203,7 +206,10 @@ impl Executor {
     /// later operations fail, so that destructors cannot write.
     pub fn interrupt(&mut self, disk: &SimDisk, random: &mut Random) {
         disk.fail_after(random.below(6), Failure::Power);
-        let busy = Vec::from_iter(self.woken().filter(|task| task.kind != TaskKind::Raft));
+        let busy: Vec<_> = self
+            .woken()
+            .filter(|task| task.kind != TaskKind::Raft)
+            .collect();
         if !busy.is_empty() {
             let _ = self.poll(random.pick(&busy));
         }

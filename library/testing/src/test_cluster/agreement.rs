@@ -36,7 +36,7 @@ impl<M: RawStateMachine> TestCluster<M> {
         self.heal();
         self.restart_crashed(self.ids());
         let Ok(mut reads) = timeout(RECOVERY_TIMEOUT, self.read_at_same_index(value)).await else {
-            let reasons = Vec::from_iter(self.members().iter().map(describe));
+            let reasons: Vec<_> = self.members().iter().map(describe).collect();
             panic!("the replicas have not caught up within {RECOVERY_TIMEOUT:?}: {reasons:#?}");
         };
         for replica in self.members() {
@@ -133,6 +133,10 @@ fn describe<M: RawStateMachine>(replica: &Replica<M>) -> String {
         status.joining.map(|error| error.to_string()),
         status.snapshot_error.map(|error| error.to_string()),
     ];
-    let errors = String::from_iter(errors.iter().flatten().map(|error| format!("; {error}")));
+    let errors: String = errors
+        .iter()
+        .flatten()
+        .map(|error| format!("; {error}"))
+        .collect();
     format!("replica {id} has applied {applied} of {committed} entries{errors}")
 }

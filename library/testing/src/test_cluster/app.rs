@@ -72,7 +72,10 @@ impl<M: RawStateMachine> App<M> {
     }
 
     pub(super) fn tasks(&self, replica: &Replica<M>) -> Vec<LocalBoxFuture<'static, ()>> {
-        Vec::from_iter(self.tasks.iter().map(|task| task(replica.clone())))
+        self.tasks
+            .iter()
+            .map(|task| task(replica.clone()))
+            .collect()
     }
 }
 

@@ -43,7 +43,11 @@ impl<M: RawStateMachine> TestCluster<M> {
 
     async fn run_episode(&self) {
         self.sleep_up_to(2_000).await;
-        let was_up = Vec::from_iter(self.ids().into_iter().filter(|id| self.is_up(*id)));
+        let was_up: Vec<_> = self
+            .ids()
+            .into_iter()
+            .filter(|id| self.is_up(*id))
+            .collect();
         if was_up.is_empty() {
             return;
         }

@@ -184,8 +184,9 @@ impl Hosts {
             self.shared.report_crash(id);
         }
         for process in processes {
-            let process = process.try_borrow_mut();
-            let mut process = process.expect("a task should not crash its own host");
+            let mut process = process
+                .try_borrow_mut()
+                .expect("a task should not crash its own host");
             process.interrupt(&disk);
         }
         drop(running);
@@ -261,15 +262,19 @@ impl Hosts {
     }
 
     fn deadline(&self) -> Option<u64> {
-        let processes = self.active_processes().into_iter();
-        let deadlines = processes.filter_map(|process| process.upgrade()?.borrow().deadline());
+        let deadlines = self
+            .active_processes()
+            .into_iter()
+            .filter_map(|process| process.upgrade()?.borrow().deadline());
         deadlines.chain(self.shared.next_arrival()).min()
     }
 
     fn active_processes(&self) -> Vec<Weak<RefCell<Process>>> {
         let hosts = self.hosts.borrow();
         let active = hosts.values().filter(|host| !host.is_paused);
-        Vec::from_iter(active.flat_map(|host| host.processes.iter().map(Rc::downgrade)))
+        active
+            .flat_map(|host| host.processes.iter().map(Rc::downgrade))
+            .collect()
     }
 }
 

@@ -89,8 +89,11 @@ impl<M: RawStateMachine> TestCluster<M> {
     pub async fn any(&self) -> Replica<M> {
         loop {
             self.tick().await;
-            let replicas = self.ids().into_iter().filter_map(|id| self.try_replica(id));
-            let replicas = Vec::from_iter(replicas);
+            let replicas: Vec<_> = self
+                .ids()
+                .into_iter()
+                .filter_map(|id| self.try_replica(id))
+                .collect();
             if !replicas.is_empty() {
                 return self.hosts.shared.lock().random.pick(&replicas);
             }
@@ -144,7 +147,7 @@ impl<M: RawStateMachine> TestCluster<M> {
             .ids()
             .into_iter()
             .filter(|id| !self.hosts.get(*id).is_paused);
-        let statuses = Vec::from_iter(awake.filter_map(|id| self.hosts.status(id)));
+        let statuses: Vec<_> = awake.filter_map(|id| self.hosts.status(id)).collect();
         let has_majority = |leader: &&Status| {
             let cut = &self.hosts.shared.lock().network.cut;
             let follows = |status: &Status| {
@@ -190,6 +193,7 @@ impl<M: RawStateMachine> TestCluster<M> {
     ///
     /// Returns the error with which the replica refuses to start.
     pub fn restart(&self, id: u64) -> Result<(), StartError> {
+        // The host must not be borrowed while it restarts.
         let restart = self.hosts.get(id).restart.clone();
         restart.expect("host should have run an `App`")(&self.hosts)
     }

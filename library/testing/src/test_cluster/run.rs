@@ -173,8 +173,13 @@ impl Run {
         let seed = self.seed;
         let shared = &self.hosts.shared;
         let events = Vec::from(shared.lock().history.clone()).join("\n");
-        let hosts = self.hosts.ids().into_iter().map(|id| self.describe(id));
-        let hosts = Vec::from_iter(hosts).join("\n");
+        let hosts: Vec<String> = self
+            .hosts
+            .ids()
+            .into_iter()
+            .map(|id| self.describe(id))
+            .collect();
+        let hosts = hosts.join("\n");
         format!(
             "seed {seed} failed after {:.3} s: {}\nThe last events:\n{events}\nThe hosts:\n{hosts}\n\
              To replay it, run this test with {SEED_VARIABLE}={seed}",

@@ -61,7 +61,8 @@ impl StateMachine for Bank {
 
     fn digest(&self) -> Option<u64> {
         let mut hasher = DefaultHasher::new();
-        (BTreeMap::from_iter(&self.accounts), &self.holds).hash(&mut hasher);
+        let accounts: BTreeMap<_, _> = self.accounts.iter().collect();
+        (accounts, &self.holds).hash(&mut hasher);
         Some(hasher.finish())
     }
 }

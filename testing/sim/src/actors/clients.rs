@@ -29,12 +29,8 @@ pub(crate) fn send_request(world: &mut World<'_, impl Simulated>) {
     if !ids.is_empty() {
         let id = world.random.pick(&ids);
         if is_commit_overdue(world) {
-            world.request_command(
-                world
-                    .leader()
-                    .filter(|leader| ids.contains(leader))
-                    .unwrap_or(id),
-            );
+            let leader = world.leader().filter(|leader| ids.contains(leader));
+            world.request_command(leader.unwrap_or(id));
         } else if world.random.chance(50) {
             read_stale(world, id);
         } else {
@@ -81,9 +77,10 @@ fn read_stale(world: &mut World<'_, impl Simulated>, id: u64) {
         );
         world.violate("stale reads", text);
     }
-    let pending = world.with_replica(id, |_, replica| replica.read_stale(|_| ()));
-    let read = pending.map(|pending| Operation::Read(Read::Stale(min_index, pending)));
-    world.clients.pending.extend(read);
+    if let Some(pending) = world.with_replica(id, |_, replica| replica.read_stale(|_| ())) {
+        let read = Read::Stale(min_index, pending);
+        world.clients.pending.push(Operation::Read(read));
+    }
 }
 
 /// Checks that each proposal error reports its real cause.

@@ -64,7 +64,13 @@ fn correct_addresses(world: &mut World<'_, impl Simulated>) {
         let is_relevant = world.can_move() || world.hosts[&member.id.0].running.is_none();
         (is_relevant && actual != member.address).then_some(Change::SetAddress(member.id, actual))
     };
-    let changes = Vec::from_iter(world.checks.members().members.iter().filter_map(correction));
+    let changes: Vec<_> = world
+        .checks
+        .members()
+        .members
+        .iter()
+        .filter_map(correction)
+        .collect();
     if changes.is_empty() || !world.operator.changes.is_empty() {
         return;
     }
@@ -167,22 +173,25 @@ pub(crate) fn poll_changes(world: &mut World<'_, impl Simulated>) {
     }
 }
 
-fn record_members(world: &mut World<'_, impl Simulated>, now: &Membership) {
+fn record_members(world: &mut World<'_, impl Simulated>, membership: &Membership) {
     let is_permanent_learner =
         |member: &Member| member.role == Some(Role::Learner) && !member.promote_when_caught_up;
     let points = [
-        (now.timing.is_some(), "cluster-wide timeouts set"),
+        (membership.timing.is_some(), "cluster-wide timeouts set"),
         (
-            now.members.iter().any(|member| member.priority > 0),
+            membership.members.iter().any(|member| member.priority > 0),
             "member priority set",
         ),
         (
-            now.members.iter().any(is_permanent_learner),
+            membership.members.iter().any(is_permanent_learner),
             "permanent learner present",
         ),
     ];
-    let points = points.into_iter().filter(|(is_reached, _)| *is_reached);
-    points.for_each(|(_, point)| world.reach(point));
+    for (is_reached, point) in points {
+        if is_reached {
+            world.reach(point);
+        }
+    }
 }
 
 /// Checks all completed transfers. The reported successor must be a different replica that has

@@ -17,8 +17,7 @@ impl Checks {
     /// Like [`can_make_progress`](Self::can_make_progress), for the data directories that last ran.
     pub(crate) fn can_make_progress_on(&self, is_healthy: impl Fn(MemberId) -> bool) -> bool {
         let is_healthy = |id| is_healthy(id) && self.model(id).is_some();
-        let mut memberships = self.memberships().into_iter();
-        memberships.all(|membership| {
+        self.memberships().into_iter().all(|membership| {
             has_quorum(&membership, is_healthy) && self.has_successor(&membership, is_healthy)
         })
     }
@@ -63,8 +62,10 @@ impl ReplicaModel {
 
 /// Returns all memberships that can result from `membership` through automatic promotions.
 fn with_promotions(membership: Membership) -> Vec<Membership> {
-    let waiting = membership.members.iter();
-    let waiting = waiting.filter(|member| member.promote_when_caught_up);
+    let waiting = membership
+        .members
+        .iter()
+        .filter(|member| member.promote_when_caught_up);
     let waiting: Vec<ReplicaId> = waiting.map(|member| member.id).collect();
     let mut all = vec![membership];
     for id in waiting {

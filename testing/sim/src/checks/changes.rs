@@ -149,8 +149,10 @@ fn check_voters(position: LogId, before: &Membership, after: &Membership) -> Res
 
 fn check_addresses(position: LogId, membership: &Membership) -> Result<(), Violation> {
     // A member that is leaving has released its address.
-    let members = membership.members.iter();
-    let members = members.filter(|member| member.next_role.is_some());
+    let members = membership
+        .members
+        .iter()
+        .filter(|member| member.next_role.is_some());
     let addresses: BTreeSet<&String> = members.clone().map(|member| &member.address).collect();
     let are_distinct = addresses.len() == members.count();
     ensure(are_distinct, "addresses", || {

@@ -58,7 +58,9 @@ pub(super) struct CoveragePoints {
 
 impl CoveragePoints {
     pub(super) fn reach_if(&mut self, holds: bool, point: &'static str) {
-        self.reached.extend(holds.then_some(point));
+        if holds {
+            self.reached.push(point);
+        }
     }
 
     /// Counts the coverage points of a restart. `logical` is the log before the crash, including
@@ -112,9 +114,10 @@ impl CoveragePoints {
 
     /// Counts the coverage points of a write. Must be called before the write is added to the log.
     pub(super) fn record_write(&mut self, step: &Step<'_>, replica: &ReplicaModel) {
-        let (Some(write), log) = (step.write, &replica.logical) else {
+        let Some(write) = step.write else {
             return;
         };
+        let log = &replica.logical;
         let durable = replica.durable.log().last();
         let is_syncing = durable != log.last();
         let changes_term = write.hard_state.current_term > log.hard_state.current_term;
@@ -126,7 +129,7 @@ impl CoveragePoints {
         let Some(first) = first.filter(|first| *first <= log.last().index) else {
             return;
         };
-        self.reach_if(true, "log tail overwritten");
+        self.reached.push("log tail overwritten");
         let has_unsynced = log.last().index > durable.index;
         self.reach_if(has_unsynced, "entries overwritten during sync");
         let is_change = log.changes.range(first..).next().is_some();
@@ -139,7 +142,7 @@ impl CoveragePoints {
         let before = self.seen.get(&id).copied().unwrap_or_default();
         for message in step.sends {
             match &message.body {
-                Body::TimeoutNow => self.reach_if(true, "TimeoutNow sent"),
+                Body::TimeoutNow => self.reached.push("TimeoutNow sent"),
                 Body::AppendEntriesReply(reply) => {
                     let is_rejected = matches!(reply.outcome, AppendOutcome::Rejected { .. });
                     self.reach_if(is_rejected, "append rejected");

@@ -22,7 +22,7 @@ impl Checks {
             .any(|membership| has_quorum(membership, holds));
         ensure(is_durable, "durability", || {
             let ids = self.replicas.values().map(|replica| replica.id);
-            let holders = Vec::from_iter(ids.filter(|id| holds(*id)));
+            let holders: Vec<_> = ids.filter(|id| holds(*id)).collect();
             format!("{committed} is committed, but durable only on {holders:?}, in {members:?}")
         })?;
         let mut lacking = self.replicas.values().filter(|replica| !holds(replica.id));

@@ -41,8 +41,10 @@ impl LogImage {
             }
             term
         };
-        let changes = restored.memberships.iter();
-        let changes = changes.filter_map(|entry| Some((entry.position.index, entry.membership()?)));
+        let changes = restored
+            .memberships
+            .iter()
+            .filter_map(|entry| Some((entry.position.index, entry.membership()?)));
         Self {
             hard_state: restored.hard_state,
             base: base.clone(),
@@ -61,9 +63,9 @@ impl LogImage {
         }
         for entry in write.entries.iter() {
             self.terms.push_back(entry.position.term);
-            let membership = entry.membership();
-            self.changes
-                .extend(membership.map(|membership| (entry.position.index, membership)));
+            if let Some(membership) = entry.membership() {
+                self.changes.insert(entry.position.index, membership);
+            }
         }
     }
 

@@ -65,7 +65,8 @@ impl Leading {
         };
         if message.process != peer.process {
             // A restarted follower may have lost entries that were not durable.
-            (peer.process, peer.matched) = (message.process, 0);
+            peer.process = message.process;
+            peer.matched = 0;
         }
         if let Body::InstallSnapshotReply(_) = message.body {
             peer.expect_transfer(InstallSnapshot::DATA_BYTES_MAX);
@@ -98,13 +99,14 @@ impl Leading {
             peers: Vec::new(),
         });
         if (leadership.term, leadership.incarnation) != (term, incarnation) {
-            (leadership.term, leadership.incarnation) = (term, incarnation);
+            leadership.term = term;
+            leadership.incarnation = incarnation;
             leadership.peers.clear();
         }
         leadership.update_peers(step.now, step.raft.membership());
-        step.sends
-            .iter()
-            .for_each(|message| leadership.record_send(message));
+        for message in step.sends {
+            leadership.record_send(message);
+        }
         leadership.check_prompt_commit(step)?;
         leadership.check_contact(step, replica)
     }

@@ -112,9 +112,9 @@ impl Checks {
             self.committed.set_initial(log.last());
         }
         let mut before = self.replicas.remove(&id.replica);
-        let former = before.take_if(|replica| replica.id != id);
-        self.former
-            .extend(former.map(|replica| (replica.id, replica.logical)));
+        if let Some(former) = before.take_if(|replica| replica.id != id) {
+            self.former.insert(former.id, former.logical);
+        }
         let logical = before.as_ref().map_or(&log, |replica| &replica.logical);
         self.coverage_points.record_start(id.replica, logical, &log);
         self.changes.record_start(&log);

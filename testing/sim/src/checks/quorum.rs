@@ -4,8 +4,9 @@ use littleraft_core::{Member, MemberId, Membership, Role};
 
 /// Returns the data directories that vote before the change in progress.
 pub(super) fn old_voters(membership: &Membership) -> impl Iterator<Item = MemberId> {
-    let members = membership.members.iter();
-    members
+    membership
+        .members
+        .iter()
         .filter(|member| member.role == Some(Role::Voter))
         .map(|member| MemberId::new(member.id, member.directory_id.unwrap_or(0)))
 }
@@ -17,8 +18,9 @@ pub(super) fn new_voters(membership: &Membership) -> impl Iterator<Item = Member
         let directory_id = promoted.map(|new| new.directory_id).or(member.directory_id);
         MemberId::new(member.id, directory_id.unwrap_or(0))
     };
-    let members = membership.members.iter();
-    members
+    membership
+        .members
+        .iter()
         .filter(|member| member.next_role == Some(Role::Voter))
         .map(directory)
 }
@@ -26,9 +28,20 @@ pub(super) fn new_voters(membership: &Membership) -> impl Iterator<Item = Member
 /// Returns whether `holds` is true for a majority of the voters. A joint membership requires a
 /// majority of both the old and the new configuration.
 pub(super) fn has_quorum(membership: &Membership, holds: impl Fn(MemberId) -> bool) -> bool {
-    let score = |id| if holds(id) { 1 } else { -1 };
-    old_voters(membership).map(score).sum::<i32>() > 0
-        && new_voters(membership).map(score).sum::<i32>() > 0
+    is_majority(old_voters(membership), &holds) && is_majority(new_voters(membership), &holds)
+}
+
+fn is_majority(voters: impl Iterator<Item = MemberId>, holds: &impl Fn(MemberId) -> bool) -> bool {
+    let mut in_favor = 0;
+    let mut against = 0;
+    for voter in voters {
+        if holds(voter) {
+            in_favor += 1;
+        } else {
+            against += 1;
+        }
+    }
+    in_favor > against
 }
 
 /// Returns whether this data directory is a voter. In a joint membership, being a voter in either

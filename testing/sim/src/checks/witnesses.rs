@@ -31,8 +31,10 @@ impl Checks {
                 .any(|id| self.has_stored(*id, position))
         };
         let holders = full.filter(holds).count();
-        let all = self.replicas.values();
-        let needed = all.map(|replica| required_copies(replica.durable.log().membership()));
+        let needed = self
+            .replicas
+            .values()
+            .map(|replica| required_copies(replica.durable.log().membership()));
         let needed = needed.filter(|count| *count > 0).min().unwrap_or(0);
         ensure(holders >= needed, "witness retention", || {
             let id = step.id;
@@ -49,8 +51,10 @@ impl Checks {
 /// the smaller result is returned.
 fn required_copies(membership: &Membership) -> usize {
     let count = |role: fn(&Member) -> Option<Role>| {
-        let members = membership.members.iter();
-        let voters = members.filter(|member| role(member) == Some(Role::Voter));
+        let voters = membership
+            .members
+            .iter()
+            .filter(|member| role(member) == Some(Role::Voter));
         let full = voters.clone().filter(|member| !member.witness).count();
         voters.count().div_ceil(2).min(full)
     };

@@ -5,7 +5,6 @@ pub(crate) mod reads;
 pub(crate) mod submission;
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::time::Duration;
 
 use littleraft::error::{ProposeError, ReadError, Unavailable, UnknownCause};
@@ -302,7 +301,7 @@ impl<M: Simulated> Clients<M> {
                     self.check_response(tag, &response);
                     self.check_term(tag, term);
                 }
-                Err(error) => self.record_failure(&[tag], error),
+                Err(error) => self.record_failure(tag, error),
             },
             Operation::SessionCommand {
                 request,
@@ -310,7 +309,9 @@ impl<M: Simulated> Clients<M> {
                 pending,
             } => self.complete_attempt(request, submission, pending.wait()),
             Operation::Register(_, pending) => {
-                self.session = pending.wait().ok().or(self.session.take())
+                if let Ok(session) = pending.wait() {
+                    self.session = Some(session);
+                }
             }
             Operation::Linearizable {
                 called,
@@ -421,9 +422,9 @@ impl<M: Simulated> Clients<M> {
                 })
             }
         };
-        problem
-            .into_iter()
-            .for_each(|text| ledger.violate("answers", text));
+        if let Some(text) = problem {
+            ledger.violate("answers", text);
+        }
     }
 
     fn check_term(&mut self, tag: u64, wanted: Option<u64>) {
@@ -446,16 +447,16 @@ impl<M: Simulated> Clients<M> {
         }
     }
 
-    fn record_failure(&mut self, tags: &[u64], error: ProposeError) {
+    fn record_failure(&mut self, tag: u64, error: ProposeError) {
         if let ProposeError::TermMismatch { .. } = error {
             self.reached.push("conditional command rejected");
         }
-        self.errors
-            .push((self.submissions[&tags[0]], error.clone()));
+        self.errors.push((self.submissions[&tag], error.clone()));
         let ProposeError::Unknown(cause) = error else {
             self.counts.not_applied += 1;
             self.counts.busy += u64::from(error == Unavailable::Busy.into());
-            return self.not_applied.extend(tags);
+            self.not_applied.push(tag);
+            return;
         };
         self.counts.unknown += 1;
         if cause == UnknownCause::Snapshot {

@@ -5,7 +5,6 @@
 //! - Commands submitted to the same replica are applied in submission order.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::time::Duration;
 
 use crate::state_machine::ledger::{Incarnation, Ledger};

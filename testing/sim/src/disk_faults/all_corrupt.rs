@@ -17,7 +17,7 @@ use crate::world::World;
 pub(super) fn corrupt_all_members(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     world.log_event("all members lose their manifest".into());
     let mut saved = Vec::new();
-    for id in Vec::from_iter(world.hosts.keys().copied()) {
+    for id in world.host_ids() {
         stop_host(world, id);
         let disk = world.hosts[&id].disk.clone();
         let volume = world.volume(id).clone();

@@ -27,7 +27,9 @@ pub(super) fn disturb_bootstrap(world: &mut World<'_, impl Simulated>) -> Result
     }
     for _ in 0..world.random.between(1, 4) {
         run_to_any_step(world)?;
-        faults.extend(inject_bootstrap_fault(world));
+        if let Some(fault) = inject_bootstrap_fault(world) {
+            faults.push(fault);
+        }
     }
     world.environment = original;
     world.faults.allowed.0.pop();
@@ -42,10 +44,15 @@ pub(super) fn disturb_bootstrap(world: &mut World<'_, impl Simulated>) -> Result
 
 /// Kills all members while a reply to the founder is in flight, and restarts the founder first.
 fn restart_founder(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    let is_reply = |event: &SimEvent| matches!(event, SimEvent::Arrive(1, message) if matches!(message.body, Body::JoinReply(_)));
+    let is_reply = |event: &SimEvent| match event {
+        SimEvent::Arrive(1, message) => matches!(message.body, Body::JoinReply(_)),
+        _ => false,
+    };
     if run_until(world, |world| world.queue.iter().any(is_reply))? {
         world.reach("founder restarted before a reply arrived");
-        (1..=world.hosts.len() as u64).for_each(|id| world.kill(id));
+        for id in 1..=world.hosts.len() as u64 {
+            world.kill(id);
+        }
         world.start(1);
     }
     Ok(())
@@ -84,11 +91,12 @@ fn inject_bootstrap_fault(world: &mut World<'_, impl Simulated>) -> Option<DiskF
             return None;
         }
     };
-    apply_disk_fault(world, fault, id).then(|| {
-        world.reach(stage);
-        world.reach(point);
-        fault
-    })
+    if !apply_disk_fault(world, fault, id) {
+        return None;
+    }
+    world.reach(stage);
+    world.reach(point);
+    Some(fault)
 }
 
 fn await_first_commit(world: &mut World<'_, impl Simulated>) -> Result<bool, Violation> {
@@ -109,11 +117,12 @@ fn check_stuck_bootstrap(
     let has_lost_nothing = candidates.is_empty()
         && world.bootstrap.state == InitialState::Empty
         && !faults.contains(&DiskFault::Corruption);
-    let mut candidates = candidates.values();
-    let has_quorum = candidates.any(|checks| checks.can_make_progress_on(|id| world.is_intact(id)));
+    let has_quorum = candidates
+        .values()
+        .any(|checks| checks.can_make_progress_on(|id| world.is_intact(id)));
     let is_justified = !faults.is_empty() && !has_lost_nothing && !has_quorum;
     world.ensure(is_justified, "liveness", || {
-        let reasons = Vec::from_iter(world.hosts.values().map(|host| &host.last_error));
+        let reasons: Vec<_> = world.hosts.values().map(|host| &host.last_error).collect();
         format!("the bootstrap does not complete after {faults:?}: {reasons:#?}")
     })
 }
@@ -122,7 +131,7 @@ fn check_stuck_bootstrap(
 fn bootstrap_again(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     world.log_event("the operator repeats the bootstrap".into());
     world.reach("bootstrap repeated by the operator");
-    for id in Vec::from_iter(world.hosts.keys().copied()) {
+    for id in world.host_ids() {
         stop_host(world, id);
         wipe_host(world, id);
     }

@@ -22,7 +22,7 @@ pub(super) fn diverge(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
 /// Reverts each divergence that is still undetected, which it remains forever if no majority
 /// has the same digest.
 pub(super) fn end_undetected_divergence(world: &mut World<'_, impl Simulated>) {
-    for id in Vec::from_iter(world.hosts.keys().copied()) {
+    for id in world.host_ids() {
         if world.has_diverged(id) && !world.volume(id).is_known_diverged {
             stop_host(world, id);
             world.hosts[&id].disk.delete(DIVERGENCE_FILE.as_ref());

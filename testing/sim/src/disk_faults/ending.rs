@@ -13,7 +13,6 @@ use crate::driver::run_for;
 use crate::report::Violation;
 use crate::scenarios::commits::check_commits;
 use crate::scenarios::settle::check_final_state;
-use crate::settings::setup::Mode;
 use crate::state_machine::Simulated;
 use crate::world::World;
 
@@ -42,7 +41,7 @@ pub(super) fn check_outcome(world: &mut World<'_, impl Simulated>) -> Result<(),
         world.reach("quorum of disks lost");
         world.clients.check(u64::MAX);
     }
-    for id in world.hosts.keys().copied().collect::<Vec<_>>() {
+    for id in world.host_ids() {
         check_stored_copy(world, id);
     }
     world.check()
@@ -69,7 +68,7 @@ pub(super) fn await_repairs(world: &mut World<'_, impl Simulated>) -> Result<boo
 
 /// Wipes the hosts that have the data of another cluster or cannot repair themselves.
 fn wipe_stuck_hosts(world: &mut World<'_, impl Simulated>) {
-    for id in world.hosts.keys().copied().collect::<Vec<_>>() {
+    for id in world.host_ids() {
         let host = &world.hosts[&id];
         let members = world.checks.members();
         // A state from before a recovery names the former cluster.
@@ -87,8 +86,12 @@ fn wipe_stuck_hosts(world: &mut World<'_, impl Simulated>) {
             world.reach("foreign state without a log kept");
         }
         // A corrupt directory that has never run takes its cluster from the host's member file.
-        let last_cluster = world.disks().last_clusters.get(&id).copied();
-        let was_foreign = last_cluster.is_some_and(|cluster| cluster != world.cluster);
+        let was_foreign = world
+            .disks()
+            .last_clusters
+            .get(&id)
+            .copied()
+            .is_some_and(|cluster| cluster != world.cluster);
         let volume = world.volume(id);
         volume.needs_operator |= was_foreign && volume.is_corrupt && volume.cluster.is_none();
         if volume.is_foreign || volume.needs_operator || has_former_state || is_forgotten {
@@ -96,8 +99,7 @@ fn wipe_stuck_hosts(world: &mut World<'_, impl Simulated>) {
             stop_host(world, id);
             wipe_host(world, id);
             // A sole initial member would bootstrap again.
-            let setup = &mut world.host(id).setup;
-            (setup.mode, setup.initializes) = (Mode::Idle, false);
+            world.make_idle(id);
             world.restart_later(id);
         }
     }

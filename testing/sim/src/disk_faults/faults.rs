@@ -1,6 +1,5 @@
 //! The disk faults.
 
-use std::fmt::Debug;
 use std::path::PathBuf;
 
 use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR, SNAPSHOTS_DIR};
@@ -172,7 +171,9 @@ fn delete(world: &mut World<'_, impl Simulated>, id: u64, directories: &[&str]) 
     if directories.contains(&MACHINE_DIR) {
         volume.has_intact_state = false;
     } else {
-        (volume.directory_id, volume.stored, volume.stored_aside) = (None, 0, None);
+        volume.directory_id = None;
+        volume.stored = 0;
+        volume.stored_aside = None;
         world.hosts[&id].durable.forget();
         world.bootstrap.wiped.insert(id);
     }
@@ -180,7 +181,7 @@ fn delete(world: &mut World<'_, impl Simulated>, id: u64, directories: &[&str]) 
 }
 
 fn swap_volumes(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
-    let ids: Vec<u64> = world.hosts.keys().copied().collect();
+    let ids = world.host_ids();
     let other = world.random.pick(&ids);
     if other == id {
         return false;
@@ -223,7 +224,8 @@ fn install_foreign_state(world: &mut World<'_, impl Simulated>, id: u64) -> bool
     }
     world.hosts[&id].disk.attach(&files);
     let volume = world.volume(id);
-    (volume.is_foreign, volume.has_intact_state) = (true, false);
+    volume.is_foreign = true;
+    volume.has_intact_state = false;
     true
 }
 
@@ -244,7 +246,8 @@ fn run_other_cluster<'w, M: Simulated>(world: &'w mut World<'_, M>, size: u64) -
         host.setup.store_interval = 1;
     }
     // The ledger must not record this cluster's commands, so its clients stay idle.
-    (other.faults.are_active, other.bootstrap) = (false, Bootstrap::default());
+    other.faults.are_active = false;
+    other.bootstrap = Bootstrap::default();
     other.start_all();
     let ran = run_for(&mut other, 2 * SECOND).and_then(|()| {
         // A state that ends before a member's log begins is treated as corrupt, not as foreign.
@@ -267,7 +270,9 @@ pub(super) fn keep_former_volumes(world: &mut World<'_, impl Simulated>) {
     let former = run_other_cluster(world, members.len() as u64);
     let has_same_members = former.initial_members == members;
     let hosts = former.hosts.iter().filter(|_| has_same_members);
-    let leftovers = Vec::from_iter(hosts.map(|(id, host)| (*id, host.disk.detach(&DIRECTORIES))));
+    let leftovers: Vec<_> = hosts
+        .map(|(id, host)| (*id, host.disk.detach(&DIRECTORIES)))
+        .collect();
     drop(former);
     for (id, files) in leftovers {
         let volume = Volume {
@@ -281,8 +286,11 @@ pub(super) fn keep_former_volumes(world: &mut World<'_, impl Simulated>) {
 
 /// Mounts the volume that a member had before the quorum-loss recovery or the restore.
 fn mount_leftover(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
-    let mut unmounted = world.disks().unmounted.iter();
-    let found = unmounted.position(|(volume, _)| volume.is_foreign && volume.owner == Some(id));
+    let found = world
+        .disks()
+        .unmounted
+        .iter()
+        .position(|(volume, _)| volume.is_foreign && volume.owner == Some(id));
     let Some(at) = found else {
         return false;
     };

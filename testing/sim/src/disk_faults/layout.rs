@@ -47,7 +47,8 @@ pub(super) fn build_cluster(world: &mut World<'_, impl Simulated>) -> Result<boo
             world.add_replica(id, is_witness);
             if world.random.chance(500) {
                 let setup = &mut world.host(id).setup;
-                (setup.mode, setup.join_at) = (Mode::Join, (1..id).collect());
+                setup.mode = Mode::Join;
+                setup.join_at = (1..id).collect();
             }
             world.hosts[&id].disk.set_mounted(has_mount_points);
             add_member(world, id)?;
@@ -71,7 +72,7 @@ fn recover_and_grow(world: &mut World<'_, impl Simulated>) -> Result<(), Violati
     let Some(survivor) = survivor(world) else {
         return Ok(());
     };
-    let mut others: Vec<u64> = world.hosts.keys().copied().collect();
+    let mut others = world.host_ids();
     others.retain(|id| *id != survivor);
     for id in &others {
         stop_host(world, *id);

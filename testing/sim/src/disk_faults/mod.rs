@@ -107,7 +107,7 @@ pub(crate) fn run(
 
 /// Wipes all members or all but one, which may be down, so that a second cluster may form.
 fn wipe_most_members(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    let mut ids = world.shuffle(world.hosts.keys().copied().collect());
+    let mut ids = world.shuffle(world.host_ids());
     if let Some(id) = ids.pop_if(|_| world.random.chance(700)) {
         // Its state may be the last copy of the data.
         let fault = world
@@ -130,7 +130,7 @@ fn wipe_most_members(world: &mut World<'_, impl Simulated>) -> Result<(), Violat
 
 /// Injects disk faults into some members, and then leaves the cluster alone for a while.
 fn run_episode(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    let mut ids = world.shuffle(world.hosts.keys().copied().collect());
+    let mut ids = world.shuffle(world.host_ids());
     let count = world.random.pick(&[1, 1, 1, 1, 1, 2, 2, ids.len()]);
     let bystander = ids.split_off(count.min(ids.len())).pop();
     let bystander = bystander.filter(|_| world.random.chance(400));

@@ -61,7 +61,7 @@ fn restore_mount_point(world: &mut World<'_, impl Simulated>, id: u64) {
 
 /// Returns the unmounted and swapped volumes to the members that they belong to.
 pub(super) fn return_volumes(world: &mut World<'_, impl Simulated>) {
-    for id in world.hosts.keys().copied().collect::<Vec<_>>() {
+    for id in world.host_ids() {
         if world.volume(id).owner.is_some_and(|owner| owner != id) {
             stop_host(world, id);
             unmount(world, id);

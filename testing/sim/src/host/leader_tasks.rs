@@ -75,10 +75,9 @@ impl<M: RawStateMachine> RunningTasks<M> {
     pub(crate) fn poll(&mut self, time: u64) {
         if let Some(found) = self.found.take_if(|found| found.is_ready()) {
             self.tasks = found.wait().ok();
-            let term = self.term;
-            self.tasks
-                .iter_mut()
-                .for_each(|tasks| tasks.lead(term, time));
+            if let Some(tasks) = &mut self.tasks {
+                tasks.lead(self.term, time);
+            }
         }
         if self.found.is_none() && self.tasks.is_none() {
             // The read failed. Retry at the next poll.
@@ -89,8 +88,9 @@ impl<M: RawStateMachine> RunningTasks<M> {
         self.proposals = proposals;
         for (number, pending) in ended {
             let outcome = pending.wait().map(drop);
-            let tasks = self.tasks.iter_mut();
-            tasks.for_each(|tasks| tasks.handle_outcome(number, outcome.clone()));
+            if let Some(tasks) = &mut self.tasks {
+                tasks.handle_outcome(number, outcome);
+            }
         }
     }
 }

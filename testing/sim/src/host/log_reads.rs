@@ -76,7 +76,8 @@ impl LogReads {
             return true;
         };
         if read.stage == Stage::Queued {
-            (read.stage, read.first_term) = (Stage::Read, raft.term_at(read.first));
+            read.stage = Stage::Read;
+            read.first_term = raft.term_at(read.first);
         } else if raft.term() > read.term || self.holds_all {
             read.stage = Stage::Held;
             return false;

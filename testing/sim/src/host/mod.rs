@@ -62,7 +62,9 @@ pub(crate) struct Host<M: Simulated> {
 impl<M: Simulated> Host<M> {
     /// Ends the process between two polls.
     pub(crate) fn halt(&mut self) {
-        (self.running, self.process, self.repair) = (None, None, None);
+        self.running = None;
+        self.process = None;
+        self.repair = None;
     }
 
     /// Returns whether the replica is waiting to enter a cluster, and takes inputs.

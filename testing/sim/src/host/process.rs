@@ -1,6 +1,5 @@
 //! A simulated process, which runs one real [`Replica`].
 
-use std::fmt::Debug;
 use std::io;
 use std::sync::Weak;
 use std::sync::mpsc::Sender;

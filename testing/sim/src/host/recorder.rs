@@ -117,8 +117,10 @@ impl Cluster for Recorder {
 
 impl StepOutputs {
     fn of(outputs: &Outputs) -> Self {
-        let chunks = outputs.chunks.iter();
-        let probes = chunks.filter(|(_, chunk)| chunk.data.is_empty() && !chunk.done);
+        let probes = outputs
+            .chunks
+            .iter()
+            .filter(|(_, chunk)| chunk.data.is_empty() && !chunk.done);
         Self {
             outbox: Outbox::default(),
             write: outputs.write.clone(),

@@ -17,11 +17,7 @@ pub(super) fn schedule_leader_isolation(world: &mut World<'_, impl Simulated>) {
     if world.random.chance(300) {
         world.faults.isolate_leaders_until = world.now + world.random.below(3 * SECOND);
     }
-    world
-        .hosts
-        .get_mut(&id)
-        .expect("leader should exist")
-        .has_delayed_inbound = true;
+    world.host(id).has_delayed_inbound = true;
     let after = world.random.between(5 * MILLI, 50 * MILLI);
     world.enqueue(after, SimEvent::IsolateLeader(id));
 }

@@ -33,7 +33,9 @@ pub(crate) fn next_fault(world: &mut World<'_, impl Simulated>) {
     if fault.is_some_and(Fault::affects_joiners) {
         ids.extend(world.joiners());
     }
-    if let (Some(fault), false) = (fault, ids.is_empty()) {
+    if let Some(fault) = fault
+        && !ids.is_empty()
+    {
         let id = world.random.pick(&ids);
         world.log_event(format!("{fault:?} at {id}"));
         world.reach(fault.name());
@@ -88,17 +90,13 @@ fn begin_fault(world: &mut World<'_, impl Simulated>, fault: Fault, id: u64) {
         }
         Fault::Isolated => world.isolate(id),
         Fault::OneWay => {
-            let others: Vec<u64> = world.hosts.keys().copied().collect();
+            let others = world.host_ids();
             let other = world.random.pick(&others);
             world.network.cut.insert((id, other));
             world.end_faults_later(id);
         }
         Fault::SlowDisk => {
-            world
-                .hosts
-                .get_mut(&id)
-                .expect("replica should be running")
-                .is_slow = true;
+            world.host(id).is_slow = true;
             world.end_faults_later(id);
         }
         Fault::HungDisk => {
@@ -142,11 +140,7 @@ fn begin_fault(world: &mut World<'_, impl Simulated>, fault: Fault, id: u64) {
         Fault::Bridge => partition_with_bridge(world, id),
         Fault::WallClock => {
             let offset = world.random.below(2 * HOUR);
-            world
-                .hosts
-                .get_mut(&id)
-                .expect("replica should be running")
-                .wall_offset = offset;
+            world.host(id).wall_offset = offset;
         }
         Fault::Forgery => forge(world, id),
         Fault::Move => move_to_other_addresses(world, id),
@@ -165,7 +159,7 @@ fn begin_fault(world: &mut World<'_, impl Simulated>, fault: Fault, id: u64) {
 
 /// Partitions the cluster into two random sides.
 fn split(world: &mut World<'_, impl Simulated>, id: u64) {
-    let ids: Vec<u64> = world.hosts.keys().copied().collect();
+    let ids = world.host_ids();
     let sides: Vec<bool> = ids.iter().map(|_| world.random.chance(500)).collect();
     let all = ids.iter().zip(&sides);
     let (_, ours) = all
@@ -180,12 +174,8 @@ fn split(world: &mut World<'_, impl Simulated>, id: u64) {
 
 /// Cuts all links except those of `id`.
 fn partition_with_bridge(world: &mut World<'_, impl Simulated>, id: u64) {
-    let others: Vec<u64> = world
-        .hosts
-        .keys()
-        .copied()
-        .filter(|other| *other != id)
-        .collect();
+    let mut others = world.host_ids();
+    others.retain(|other| *other != id);
     let after = world.random.between(50 * MILLI, 3 * SECOND);
     for from in &others {
         world

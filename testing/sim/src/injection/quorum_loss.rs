@@ -27,11 +27,7 @@ pub(super) fn lose_majority(world: &mut World<'_, impl Simulated>) {
         if number < max_returning {
             world.restart_later(id);
         } else {
-            world
-                .hosts
-                .get_mut(&id)
-                .expect("replica should exist")
-                .is_decommissioned = true;
+            world.host(id).is_decommissioned = true;
         }
     }
     recover_from(world, survivor);

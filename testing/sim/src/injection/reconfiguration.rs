@@ -18,8 +18,12 @@ pub(super) fn change_members(world: &mut World<'_, impl Simulated>, id: u64) {
         return;
     };
     let version = running.membership().version;
-    let members = running.membership().members.iter();
-    let members: Vec<u64> = members.map(|member| member.id.0).collect();
+    let members: Vec<u64> = running
+        .membership()
+        .members
+        .iter()
+        .map(|member| member.id.0)
+        .collect();
     // A delayed join request succeeds only while its member is silent.
     let is_silent = |member: &&u64| {
         world.hosts[member].running.is_none() || world.network.cut.contains(&(**member, id))

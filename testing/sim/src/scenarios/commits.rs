@@ -1,5 +1,7 @@
 //! Submits commands until the cluster commits one.
 
+use littleraft::membership::ReplicaId;
+
 use crate::clock::{MILLI, SECOND};
 use crate::driver::{run_for, step};
 use crate::fault::Fault;
@@ -29,7 +31,8 @@ pub(crate) fn check_commits(
     while world.clients.counts.applied == before {
         let shortest = shortest_log(world, healthy);
         if shortest > length {
-            (since, length) = (world.now, shortest);
+            since = world.now;
+            length = shortest;
         }
         if world.now > deadline.min(since + 20 * world.effective_timeout()) {
             // A membership change in progress may have changed the quorum.
@@ -39,7 +42,9 @@ pub(crate) fn check_commits(
             let text = format!("{when}, but {healthy:?} cannot commit");
             world.violate("liveness", text);
         }
-        healthy.iter().for_each(|id| world.request_command(*id));
+        for &id in healthy {
+            world.request_command(id);
+        }
         run_for(world, 20 * MILLI)?;
     }
     Ok(())
@@ -47,11 +52,7 @@ pub(crate) fn check_commits(
 
 fn shortest_log(world: &World<'_, impl Simulated>, healthy: &[u64]) -> u64 {
     let members = world.checks.members();
-    let is_member = |id: &&u64| {
-        members
-            .member(littleraft::membership::ReplicaId(**id))
-            .is_some()
-    };
+    let is_member = |id: &&u64| members.member(ReplicaId(**id)).is_some();
     let running = healthy.iter().filter(is_member);
     let running = running.filter_map(|id| world.hosts[id].running.as_ref());
     let durable = running.map(|replica| replica.raft().durable_index());
@@ -87,7 +88,9 @@ pub(super) fn commit_through(
     let before = world.clients.counts.applied;
     let until = world.now + TIMEOUT_NANOS;
     while world.clients.counts.applied == before && world.now < until {
-        ids.iter().for_each(|id| world.request_command(*id));
+        for &id in ids {
+            world.request_command(id);
+        }
         run_for(world, 20 * MILLI)?;
     }
     Ok(world.clients.counts.applied > before)

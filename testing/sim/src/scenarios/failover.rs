@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use crate::clients::submission::Submission;
 use crate::clock::MILLI;
 use crate::driver::run_for;
 use crate::fault::Fault;
@@ -24,8 +23,9 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let Some(leader) = world.leader().filter(can_tolerate_loss) else {
         return Ok(());
     };
-    let mut kinds = vec![Fault::Pause, Fault::Kill, Fault::Isolated];
-    kinds.retain(|fault| world.faults.allows(*fault));
+    let kinds = world
+        .faults
+        .allowed_among(&[Fault::Pause, Fault::Kill, Fault::Isolated]);
     let mut remaining = world.members();
     remaining.retain(|id| *id != leader && !world.hosts[id].setup.is_witness);
     if kinds.is_empty() || remaining.is_empty() {
@@ -60,12 +60,9 @@ fn submit_commands(
 ) -> Result<(), Violation> {
     for _ in 0..COMMANDS {
         let id = world.random.pick(remaining);
-        let submission = world
-            .submission(id)
-            .map(|submission| Submission::with_timeout(submission, TIMEOUT));
-        submission
-            .into_iter()
-            .for_each(|submission| world.submit_command(submission));
+        if let Some(submission) = world.submission(id) {
+            world.submit_command(submission.with_timeout(TIMEOUT));
+        }
         let after = world.random.below(2 * MILLI);
         run_for(world, after)?;
     }

@@ -13,17 +13,13 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let Some(leader) = world.leader() else {
         return Ok(());
     };
-    let kinds = [
+    let kinds = world.faults.allowed_among(&[
         Fault::Pause,
         Fault::HungDisk,
         Fault::Kill,
         Fault::Isolated,
         Fault::OneWay,
-    ];
-    let kinds = kinds
-        .into_iter()
-        .filter(|fault| world.faults.allows(*fault));
-    let kinds: Vec<Fault> = kinds.collect();
+    ]);
     let mut candidates = world.members();
     candidates.retain(|id| *id != leader && world.checks.can_make_progress(|other| other != *id));
     let mut offline = None;

@@ -19,11 +19,8 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     if world.faults.data_loss.is_some() || world.may_lose_contact() {
         return Ok(());
     }
-    let kinds = [Fault::Pause, Fault::HungDisk, Fault::Kill, Fault::Isolated];
-    let kinds = kinds
-        .into_iter()
-        .filter(|fault| world.faults.allows(*fault));
-    let kinds: Vec<Fault> = kinds.collect();
+    let lasting = [Fault::Pause, Fault::HungDisk, Fault::Kill, Fault::Isolated];
+    let kinds = world.faults.allowed_among(&lasting);
     if kinds.is_empty() {
         return Ok(());
     }
@@ -36,21 +33,20 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     }
     // Sometimes restart all replicas, so that none of them starts with a known leader.
     let restarts = world.random.chance(400);
-    let healthy: Vec<u64> = world.hosts.keys().copied().collect();
-    let healthy: Vec<u64> = healthy
-        .into_iter()
-        .filter(|id| !faulty.contains(id))
-        .collect();
-    for id in healthy.iter().filter(|_| restarts) {
-        world.cut_power(*id);
-        world.enqueue(MILLI, SimEvent::Start(*id));
+    let mut healthy = world.host_ids();
+    healthy.retain(|id| !faulty.contains(id));
+    if restarts {
+        for &id in &healthy {
+            world.cut_power(id);
+            world.enqueue(MILLI, SimEvent::Start(id));
+        }
     }
     check_commits(world, &healthy, "a majority was repaired")
 }
 
 /// Picks the replicas that stay faulty, such that the rest can still make progress.
 fn generate_faulty(world: &mut World<'_, impl Simulated>) -> BTreeSet<u64> {
-    let mut ids: Vec<u64> = world.hosts.keys().copied().collect();
+    let mut ids = world.host_ids();
     let offset = world.random.below(ids.len() as u64) as usize;
     ids.rotate_left(offset);
     let max_count = world.random.between(0, ids.len() as u64) as usize;

@@ -44,9 +44,9 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     if world.checks.members().is_voter(ReplicaId(lost)) {
         world.inject_lasting_fault(lagging, Fault::Isolated);
         commit_through(world, &[lost])?;
-        killed
-            .iter()
-            .for_each(|id| world.inject_lasting_fault(*id, Fault::Kill));
+        for id in killed {
+            world.inject_lasting_fault(id, Fault::Kill);
+        }
         world.network.cut.clear();
         check_commits(
             world,

@@ -23,11 +23,9 @@ const OBSERVED_NANOS: u64 = 5 * SECOND;
 
 /// In some runs, makes so many replicas lose data that only one complete copy remains.
 pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    let kinds = [Fault::OlderCopy, Fault::WipedMajority];
-    let kinds = kinds
-        .into_iter()
-        .filter(|fault| world.faults.allows(*fault));
-    let kinds: Vec<Fault> = kinds.collect();
+    let kinds = world
+        .faults
+        .allowed_among(&[Fault::OlderCopy, Fault::WipedMajority]);
     let mut voters = world.members();
     let all_are_full = voters.iter().all(|id| !world.hosts[id].setup.is_witness);
     voters.retain(|id| world.can_tolerate_loss(*id) && votes(world, *id));
@@ -85,7 +83,9 @@ fn restore_older_copies(
         world.replace_disk(*id, copy);
     }
     let others = [restored, lagging].concat();
-    others.iter().for_each(|id| world.start(*id));
+    for &id in &others {
+        world.start(id);
+    }
     if !commit_through(world, &others)? {
         return Ok(());
     }
@@ -119,13 +119,11 @@ fn wipe_majority(world: &mut World<'_, impl Simulated>, voters: Vec<u64>) -> Res
     for id in &wiped {
         world.replace_disk(*id, SimDisk::default());
     }
-    let others: Vec<u64> = world
-        .hosts
-        .keys()
-        .copied()
-        .filter(|id| *id != last)
-        .collect();
-    others.into_iter().for_each(|id| world.start(id));
+    for id in world.host_ids() {
+        if id != last {
+            world.start(id);
+        }
+    }
     let delay = world.random.pick(&[0, SECOND, OBSERVED_NANOS]);
     run_for(world, delay)?;
     world.start(last);
@@ -145,7 +143,7 @@ fn wipe_majority(world: &mut World<'_, impl Simulated>, voters: Vec<u64>) -> Res
 /// that replica must preserve.
 fn begin_last_copy(world: &mut World<'_, impl Simulated>, last: u64) -> LogImage {
     world.ledger.lock().is_closed = true;
-    for id in world.hosts.keys().copied().collect::<Vec<_>>() {
+    for id in world.host_ids() {
         world.crash(id);
         world.hosts[&id].disk.recover_from_kill();
     }

@@ -23,8 +23,8 @@ pub(super) fn finish_leader_tasks(world: &mut World<'_, impl Simulated>) -> Resu
         None => Some("no leader is running the background tasks".into()),
         Some(tasks) => tasks.unfinished_work(),
     };
-    unfinished
-        .into_iter()
-        .for_each(|text| world.violate("leader tasks", text));
+    if let Some(text) = unfinished {
+        world.violate("leader tasks", text);
+    }
     world.check()
 }

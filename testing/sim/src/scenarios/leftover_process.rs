@@ -25,8 +25,11 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         return Ok(());
     };
     let members = &world.checks.members().members;
-    let member = members.iter().find(|member| member.id.0 != leader);
-    let member = member.expect("cluster should have followers").clone();
+    let member = members
+        .iter()
+        .find(|member| member.id.0 != leader)
+        .expect("cluster should have followers")
+        .clone();
     let mut from = MemberId::new(member.id, world.random.next() | 1);
     let mut request = JoinRequest {
         address: member.address,

@@ -75,6 +75,9 @@ pub(super) fn run(
 /// the missing entries to the restored member.
 fn drop_messages_from(world: &mut World<'_, impl Simulated>, id: u64) {
     world.inject_lasting_fault(id, Fault::Kill);
-    let is_from_replica = |event: &SimEvent| matches!(event, SimEvent::Arrive(_, message) if message.from.replica.0 == id);
+    let is_from_replica = |event: &SimEvent| match event {
+        SimEvent::Arrive(_, message) => message.from.replica.0 == id,
+        _ => false,
+    };
     world.queue.cancel(is_from_replica);
 }

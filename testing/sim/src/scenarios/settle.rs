@@ -146,7 +146,7 @@ pub(crate) fn check_final_state(world: &mut World<'_, impl Simulated>) -> Result
 /// Checks that all members have the same digest.
 fn check_digests(world: &World<'_, impl Simulated>) {
     let machines = world.members_running().filter_map(Running::machine);
-    let digests = Vec::from_iter(machines.filter_map(|machine| machine.digest()));
+    let digests: Vec<_> = machines.filter_map(|machine| machine.digest()).collect();
     if digests.iter().any(|digest| *digest != digests[0]) {
         let text =
             format!("all members applied the same entries, but their digests differ: {digests:x?}");

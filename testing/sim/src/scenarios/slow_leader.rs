@@ -54,7 +54,8 @@ fn degrade(world: &mut World<'_, impl Simulated>, hosts: &[u64], degradation: De
     world.log_event(format!("{hosts:?} become slow: {degradation:?}"));
     for &id in hosts {
         let host = world.host(id);
-        (host.degradation, host.was_slow_in) = (Some(degradation), Some(host.incarnation));
+        host.degradation = Some(degradation);
+        host.was_slow_in = Some(host.incarnation);
     }
 }
 
@@ -85,7 +86,8 @@ fn check_no_election(
 }
 
 fn write_and_wait(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
-    let id = world.random.pick(&Vec::from_iter(world.running()));
+    let running: Vec<u64> = world.running().collect();
+    let id = world.random.pick(&running);
     if let Some(submission) = world.submission(id) {
         world.submit_command(submission.with_timeout(Duration::from_nanos(2 * PERIOD)));
     }

@@ -29,10 +29,11 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     }
     let others = members.voters().filter(|voter| *voter != ReplicaId(id));
     let minority = (members.voters().count() - 1) / 2;
-    let down = Vec::from_iter(others.take(minority).map(|voter| voter.0));
+    let down: Vec<_> = others.take(minority).map(|voter| voter.0).collect();
     let is_needed = !members.has_quorum(|voter| voter.0 != id && !down.contains(&voter.0));
-    down.iter()
-        .for_each(|id| world.inject_lasting_fault(*id, Fault::Kill));
+    for &other in &down {
+        world.inject_lasting_fault(other, Fault::Kill);
+    }
     // The leader detects the failures with its pings, which it sends once per second.
     run_for(world, 3 * SECOND)?;
 
@@ -49,7 +50,9 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         format!("{id} stopped for a repair although the others are not a majority")
     })?;
 
-    down.iter().for_each(|id| world.start(*id));
+    for other in down {
+        world.start(other);
+    }
     let deadline = world.now + REPAIR_NANOS;
     while world.faults.data_loss.is_some() {
         world.ensure(world.now < deadline, "liveness", || {

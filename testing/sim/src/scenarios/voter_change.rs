@@ -19,7 +19,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         return Ok(());
     };
     let mut members = world.members();
-    let followers = Vec::from_iter(members.iter().copied().filter(|id| *id != leader));
+    let followers: Vec<_> = members.iter().copied().filter(|id| *id != leader).collect();
     let failed = world.random.pick(&followers);
     let removed = world.random.pick(&members);
     let kind = world.random.pick(&[

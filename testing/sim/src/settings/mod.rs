@@ -3,7 +3,6 @@
 pub(crate) mod environment;
 pub(crate) mod setup;
 
-use std::fmt::Debug;
 use std::time::Duration;
 
 use littleraft::config::{Config, Timing};
@@ -36,7 +35,12 @@ pub(crate) struct ClusterSettings {
 
 impl ClusterSettings {
     pub(crate) fn generate(seed: u64, has_disk_faults: bool, random: &mut Random) -> Self {
-        let store_interval = random.pick(&[0, 0, 0, 1, 10][2 * usize::from(has_disk_faults)..]);
+        // Disk faults have more to corrupt if the state is durable.
+        let store_interval = if has_disk_faults {
+            random.pick(&[0, 1, 10])
+        } else {
+            random.pick(&[0, 0, 0, 1, 10])
+        };
         let stores_commands = store_interval > 0 && random.chance(300);
         let snapshot_entries = random.chance(500).then(|| random.pick(&SNAPSHOT_ENTRIES));
         let timing = generate_timing(random);

@@ -1,7 +1,5 @@
 //! The settings of one replica.
 
-use std::fmt::Debug;
-
 use littleraft::config::Config;
 
 /// The cluster token of all simulated replicas.

@@ -127,8 +127,9 @@ pub(super) fn coverage(reached: &BTreeMap<&'static str, u64>, has_disk_faults: b
                 .chain([COVERAGE_POINTS, STARTUP_POINTS, RAFT_POINTS].concat()),
         )
     };
-    let counts = reached.iter();
-    counts.for_each(|(name, count)| coverage.count(name, *count));
+    for (&name, &count) in reached {
+        coverage.count(name, count);
+    }
     coverage
 }
 

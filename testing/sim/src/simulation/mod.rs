@@ -4,8 +4,8 @@ mod coverage_points;
 mod repeat;
 pub(crate) mod runs;
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::fmt::Debug;
 
 use littleraft_testing::internal::random::Random;
 
@@ -38,7 +38,7 @@ pub struct Passed {
     /// The number of linearizable reads.
     pub reads: u64,
     /// The number of times each fault and coverage point was reached.
-    pub reached: std::collections::BTreeMap<&'static str, u64>,
+    pub reached: BTreeMap<&'static str, u64>,
 }
 
 /// A failed run, shrunk to a minimal reproduction.

@@ -77,8 +77,8 @@ mod tests {
             ..Options::default()
         };
         assert_eq!(decode(&encode(7, &options)), Some((7, options.clone())));
-        (options.replicas, options.faults) =
-            (None, "none".parse().expect("`none` should be valid"));
+        options.replicas = None;
+        options.faults = "none".parse().expect("`none` should be valid");
         assert_eq!(decode(&encode(8, &options)), Some((8, options)));
         assert_eq!(decode("7"), None);
     }

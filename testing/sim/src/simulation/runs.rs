@@ -90,7 +90,8 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
         let mut passed = Passed::default();
         if let Some((seed, options)) = repeat::requested_run() {
             let disks = self.options.disks;
-            (self.options, seeds) = (Options { disks, ..options }, seed..=seed);
+            self.options = Options { disks, ..options };
+            seeds = seed..=seed;
         }
         for seed in seeds {
             let report = self.run(seed);

@@ -50,7 +50,8 @@ impl<M: RawStateMachine> SharedMachine<M> {
     /// Each diverged replica has a different digest, so they never outvote the others.
     pub(crate) fn digest(&self) -> Option<u64> {
         let has_diverged = self.disk.open(DIVERGENCE_FILE.as_ref()).is_ok();
-        Some(self.lock().digest()? ^ if has_diverged { self.incarnation.id } else { 0 })
+        let deviation = if has_diverged { self.incarnation.id } else { 0 };
+        Some(self.lock().digest()? ^ deviation)
     }
 }
 
@@ -250,7 +251,9 @@ impl<M: Simulated> RawStateMachine for Probe<M> {
             None => self.machine().restore(snapshot).map_err(permanent)?,
         }
         self.is_restored = true;
-        self.store.iter_mut().for_each(Stored::reset_applied_index);
+        if let Some(store) = &mut self.store {
+            store.reset_applied_index();
+        }
         self.shared.disk.delete(DIVERGENCE_FILE.as_ref());
         Ok(())
     }

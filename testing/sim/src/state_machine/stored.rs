@@ -65,7 +65,8 @@ impl Stored {
             |_: DecodeError| io::Error::other(format!("{} is corrupted", path.display()));
         let Content(position, library, state, applied) = parse(bytes.into()).map_err(corrupted)?;
         machine.restore(&mut state.reader() as &mut dyn Read)?;
-        (store.stored, store.exists) = ((position, LibraryState(library)), true);
+        store.stored = (position, LibraryState(library));
+        store.exists = true;
         store.applied = applied;
         Ok(store)
     }
@@ -124,7 +125,8 @@ impl Stored {
         library: &LibraryState,
         machine: &M,
     ) -> io::Result<()> {
-        (self.unwritten_commits, self.pending) = (0, None);
+        self.unwritten_commits = 0;
+        self.pending = None;
         let mut state = Vec::new();
         machine.snapshot()?.write_to(&mut state)?;
         let dir = Path::new(MACHINE_DIR);
@@ -135,7 +137,8 @@ impl Stored {
         self.disk
             .rename(&dir.join("state.tmp"), &dir.join("state"))?;
         self.disk.sync_dir(dir)?;
-        (self.stored, self.exists) = ((upto, library.clone()), true);
+        self.stored = (upto, library.clone());
+        self.exists = true;
         Ok(())
     }
 }

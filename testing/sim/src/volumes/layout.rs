@@ -1,7 +1,5 @@
 //! The random shape and history of a cluster in the disk-fault mode.
 
-use std::fmt::Debug;
-
 use littleraft_testing::internal::random::Random;
 
 use crate::clock::MILLI;

@@ -4,7 +4,6 @@
 pub(crate) mod layout;
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 
 use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR, SimDisk};
 

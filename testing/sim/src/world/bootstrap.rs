@@ -95,7 +95,9 @@ impl<M: Simulated> World<'_, M> {
         let backup = self.random.next();
         match self.bootstrap.state {
             InitialState::RestoredOnAll => {
-                (1..=self.initial_members.len() as u64).for_each(|id| self.restore(id, backup));
+                for id in 1..=self.initial_members.len() as u64 {
+                    self.restore(id, backup);
+                }
             }
             InitialState::RestoredOnFounder => self.restore(1, backup),
             _ if self.settings.store_interval == 0 => {}
@@ -115,8 +117,10 @@ impl<M: Simulated> World<'_, M> {
 
     /// Creates a member's directory with the library's restore code.
     fn restore(&mut self, id: u64, backup: u64) {
-        let members = self.initial_members.iter();
-        let members = members.map(|member| (member.id, &member.address));
+        let members = self
+            .initial_members
+            .iter()
+            .map(|member| (member.id, &member.address));
         let restoration = Restoration::new(id, members, backup).cluster_token(TOKEN);
         let mut machine = self.preloaded(id);
         let (position, library) = restoration.machine_at();

@@ -116,7 +116,8 @@ impl<M: Simulated> World<'_, M> {
             return;
         }
         if let Some(checks) = self.bootstrap.candidates.remove(&cluster) {
-            (self.cluster, self.checks) = (cluster, checks);
+            self.cluster = cluster;
+            self.checks = checks;
             self.bootstrap.candidates.clear();
             self.mark_foreign_volumes();
         }

@@ -13,17 +13,22 @@ use crate::state_machine::Simulated;
 const VOTERS_MIN: usize = 3;
 
 impl<M: Simulated> World<'_, M> {
+    /// Returns the ids of all hosts, including those that are down.
+    pub(crate) fn host_ids(&self) -> Vec<u64> {
+        self.hosts.keys().copied().collect()
+    }
+
     /// Returns the replicas that are waiting to enter a cluster.
     pub(crate) fn joiners(&self) -> impl Iterator<Item = u64> {
-        let hosts = self.hosts.iter();
-        hosts
+        self.hosts
+            .iter()
             .filter(|(_, host)| host.is_joining())
             .map(|(id, _)| *id)
     }
 
     pub(crate) fn running(&self) -> impl Iterator<Item = u64> {
-        let hosts = self.hosts.iter();
-        hosts
+        self.hosts
+            .iter()
             .filter(|(_, host)| host.running.is_some())
             .map(|(id, _)| *id)
     }
@@ -98,8 +103,10 @@ impl<M: Simulated> World<'_, M> {
 
     pub(crate) fn members_running(&self) -> impl Iterator<Item = &Running<M>> {
         let members = self.members();
-        let hosts = self.hosts.iter();
-        let hosts = hosts.filter(move |(id, _)| members.contains(id));
+        let hosts = self
+            .hosts
+            .iter()
+            .filter(move |(id, _)| members.contains(id));
         hosts.filter_map(|(_, host)| host.running.as_ref())
     }
 
@@ -128,8 +135,12 @@ impl<M: Simulated> World<'_, M> {
 
     /// Returns the highest effective election timeout of the running members.
     pub(crate) fn effective_timeout(&self) -> u64 {
-        let members = self.checks.members().members.iter();
-        let running = members.filter_map(|member| self.hosts.get(&member.id.0)?.running.as_ref());
+        let running = self
+            .checks
+            .members()
+            .members
+            .iter()
+            .filter_map(|member| self.hosts.get(&member.id.0)?.running.as_ref());
         let timeouts = running.map(|member| member.raft().election_timeout().as_nanos() as u64);
         timeouts.fold(self.election_nanos(), u64::max)
     }
@@ -183,8 +194,9 @@ impl<M: Simulated> World<'_, M> {
     /// supply.
     pub(crate) fn has_other_full_copy(&self, id: u64) -> bool {
         let has_log = |other: u64| self.hosts[&other].durable.log().last().index > 0;
-        let mut members = self.members().into_iter();
-        members.any(|other| other != id && self.may_lead(other) && has_log(other))
+        self.members()
+            .into_iter()
+            .any(|other| other != id && self.may_lead(other) && has_log(other))
     }
 }
 

@@ -29,11 +29,10 @@ impl<M: Simulated> World<'_, M> {
     /// Returns whether this replica may have lost entries. This happens if the only local copy of
     /// the entries is a received snapshot, and that snapshot has been corrupted.
     pub(super) fn may_forget(&self, id: u64) -> bool {
-        let has_arrived = |path: &Path| {
-            path.extension()
-                .is_some_and(|extension| extension == "part")
+        let Some(DataLoss::Undetected(corrupted, path)) = &self.faults.data_loss else {
+            return false;
         };
-        matches!(&self.faults.data_loss, Some(DataLoss::Undetected(corrupted, path)) if *corrupted == id && has_arrived(path))
+        *corrupted == id && path.extension() == Some(OsStr::new("part"))
     }
 
     /// Replaces the disk with an empty one and restarts the replica.
@@ -89,7 +88,8 @@ impl<M: Simulated> World<'_, M> {
     /// Configures a replica to wait until a cluster lists it.
     pub(crate) fn make_idle(&mut self, id: u64) {
         let setup = &mut self.host(id).setup;
-        (setup.mode, setup.initializes) = (Mode::Idle, false);
+        setup.mode = Mode::Idle;
+        setup.initializes = false;
     }
 
     /// Returns whether this member can safely lose its disk a second time. That is the case while

@@ -56,7 +56,9 @@ impl<M: Simulated> World<'_, M> {
             }
             return;
         }
-        for _ in 0..=u64::from(self.random.chance(environment.duplicates)) {
+        let is_duplicated = self.random.chance(environment.duplicates);
+        let deliveries = if is_duplicated { 2 } else { 1 };
+        for _ in 0..deliveries {
             let has_delayed_inbound = self
                 .hosts
                 .get(&to)

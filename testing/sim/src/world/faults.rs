@@ -65,7 +65,8 @@ impl<M: Simulated> World<'_, M> {
         if self.random.chance(500) {
             return;
         }
-        for id in Vec::from_iter(self.running()) {
+        let running: Vec<u64> = self.running().collect();
+        for id in running {
             let after = self.random.below(10 * MILLI);
             let address = self.addresses.address_of(peer);
             self.enqueue(after, SimEvent::Crashed { id, address });
@@ -88,12 +89,13 @@ impl<M: Simulated> World<'_, M> {
         for other in others {
             self.network.separate(*other, ours.iter().copied());
         }
-        ours.iter()
-            .for_each(|id| self.enqueue(after, SimEvent::EndFaults(*id)));
+        for &id in ours {
+            self.enqueue(after, SimEvent::EndFaults(id));
+        }
     }
 
     pub(crate) fn stall(&mut self, id: u64) -> &mut Stall {
-        &mut self.hosts.get_mut(&id).expect("replica should exist").stall
+        &mut self.host(id).stall
     }
 
     /// Starts or stops holding back the results of a running replica's log reads.
@@ -158,7 +160,8 @@ impl<M: Simulated> World<'_, M> {
 
     pub(crate) fn end_all_faults(&mut self) {
         self.log_event("all faults are repaired".into());
-        (self.environment, self.faults.isolate_leaders_until) = (self.environment.calm(), 0);
+        self.environment = self.environment.calm();
+        self.faults.isolate_leaders_until = 0;
         // Cancel scheduled repairs, because they would prematurely end the faults that later
         // scenarios inject. Cancel scheduled faults too, because each fault would schedule another
         // repair.
@@ -167,8 +170,7 @@ impl<M: Simulated> World<'_, M> {
             is_fault || matches!(event, SimEvent::EndFaults(_) | SimEvent::RequestTo(_))
         };
         self.queue.cancel(is_cancelled);
-        let ids: Vec<u64> = self.hosts.keys().copied().collect();
-        for id in ids {
+        for id in self.host_ids() {
             self.end_faults(id);
             // Cancel any pending disk failure. An idle replica rarely writes, so the failure might
             // otherwise be triggered long after the fault phase has ended.

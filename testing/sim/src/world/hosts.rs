@@ -90,7 +90,8 @@ impl<M: Simulated> World<'_, M> {
         let is_witness = self.settings.is_next_a_witness();
         self.add_replica(id, is_witness);
         let setup = &mut self.host(id).setup;
-        (setup.mode, setup.join_at) = (Mode::Join, vec![contact]);
+        setup.mode = Mode::Join;
+        setup.join_at = vec![contact];
         self.operator.joins.insert(id, self.now + JOIN_RETRY_NANOS);
         self.start(id);
         id
@@ -262,13 +263,19 @@ impl<M: Simulated> World<'_, M> {
     }
 
     pub(super) fn initial_addresses(&self) -> Vec<(ReplicaId, String)> {
-        let members = self.initial_members.iter();
-        Vec::from_iter(members.map(|member| (member.id, member.address.clone())))
+        self.initial_members
+            .iter()
+            .map(|member| (member.id, member.address.clone()))
+            .collect()
     }
 
     pub(crate) fn join_addresses(&self, id: u64) -> Vec<String> {
-        let peers = self.hosts[&id].setup.join_at.iter();
-        peers.map(|peer| self.addresses.address_of(*peer)).collect()
+        self.hosts[&id]
+            .setup
+            .join_at
+            .iter()
+            .map(|peer| self.addresses.address_of(*peer))
+            .collect()
     }
 }
 

@@ -25,12 +25,8 @@ impl<M: Simulated> World<'_, M> {
     /// Returns the members that both copies of the member file list.
     pub(crate) fn recorded_members(&self, id: u64) -> Option<Vec<Member>> {
         let [inner, outer] = MEMBER_FILES.map(|path| self.read_member_file(id, &[path]));
-        Some(
-            inner
-                .filter(|inner| Some(inner) == outer.as_ref())?
-                .members
-                .members,
-        )
+        let file = inner.filter(|inner| Some(inner) == outer.as_ref())?;
+        Some(file.members.members)
     }
 
     /// Returns whether the member file lists the committed members.
@@ -64,7 +60,8 @@ impl<M: Simulated> World<'_, M> {
         };
         let host = self.host(id);
         if let Some(process) = &mut host.process {
-            (process.phase, process.cluster_of_state) = (Phase::Repairing, None);
+            process.phase = Phase::Repairing;
+            process.cluster_of_state = None;
             host.repair = Some(repair);
             host.incarnation += 1;
             self.log_event(format!("{id} begins a repair: {corruption:?}"));

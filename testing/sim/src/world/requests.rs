@@ -62,8 +62,10 @@ impl<M: Simulated> World<'_, M> {
                 id,
                 |process| each!(&process.replica, replica => replica.query_leader(QUERY)),
             );
-            let query = query.map(|query| Operation::Query(self.clients.committed, query));
-            self.clients.pending.extend(query);
+            if let Some(query) = query {
+                let operation = Operation::Query(self.clients.committed, query);
+                self.clients.pending.push(operation);
+            }
         }
     }
 
@@ -116,13 +118,13 @@ impl<M: Simulated> World<'_, M> {
             by,
             |process| each!(&process.replica, replica => replica.change_members(change)),
         );
-        self.operator
-            .changes
-            .extend(pending.map(|pending| PendingChange {
+        if let Some(pending) = pending {
+            self.operator.changes.push(PendingChange {
                 if_version,
                 replaces,
                 pending,
-            }));
+            });
+        }
     }
 
     /// Returns the change that adds this replica as a voter.
@@ -151,8 +153,8 @@ impl<M: Simulated> World<'_, M> {
             id,
             |process| each!(&process.replica, replica => replica.transfer_leadership(to)),
         );
-        self.operator
-            .transfers
-            .extend(pending.map(|pending| (former, pending)));
+        if let Some(pending) = pending {
+            self.operator.transfers.push((former, pending));
+        }
     }
 }

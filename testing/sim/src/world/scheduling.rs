@@ -107,7 +107,7 @@ impl<M: Simulated> World<'_, M> {
 
     /// Polls a task that has not been woken. If that has any effect, it has lost a wakeup.
     fn check_wakeups(&mut self, id: u64) {
-        let idle = Vec::from_iter(self.process(id).executor.idle());
+        let idle: Vec<_> = self.process(id).executor.idle().collect();
         if idle.is_empty() {
             return;
         }

@@ -39,7 +39,8 @@ impl<M: Simulated> World<'_, M> {
             return;
         }
         host.incarnation += 1;
-        (host.joiner, host.repair) = (None, None);
+        host.joiner = None;
+        host.repair = None;
         host.stall = Stall::default();
         host.clock.offset = self.random.below(1 << 40);
         let former = self
@@ -232,7 +233,8 @@ impl<M: Simulated> World<'_, M> {
 
     pub(super) fn handle_start(&mut self, id: u64, raft: Box<Raft>, injector: Injector) {
         let process = self.process(id);
-        (process.phase, process.cluster) = (Phase::Member, raft.config().cluster);
+        process.phase = Phase::Member;
+        process.cluster = raft.config().cluster;
         let running = Running::new(process, raft, injector);
         let may_forget = self.may_forget(id);
         let host = self.host(id);

@@ -106,8 +106,12 @@ impl<M: Simulated> World<'_, M> {
     fn record_snapshots(&mut self, id: u64, outputs: &StepOutputs) {
         let member = self.member(id);
         member.installs += u64::from(outputs.installs_snapshot);
-        let messages = outputs.outbox.messages.iter();
-        let points = Vec::from_iter(messages.filter_map(|sent| member.record_snapshot_reply(sent)));
+        let points: Vec<_> = outputs
+            .outbox
+            .messages
+            .iter()
+            .filter_map(|sent| member.record_snapshot_reply(sent))
+            .collect();
         member.snapshot_probes.extend(&outputs.snapshot_probes);
         for point in points {
             self.reach(point);

@@ -77,7 +77,8 @@ impl<M: Simulated> World<'_, M> {
             self.check_removal(id);
         }
         let host = self.host(id);
-        (host.running, host.last_error) = (None, reason.to_string());
+        host.running = None;
+        host.last_error = reason.to_string();
         self.log_event(format!("{id} stops: {reason}"));
         match reason {
             _ if self.disks.is_some() => self.check_stop(id, reason),

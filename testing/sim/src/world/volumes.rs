@@ -3,7 +3,7 @@
 //! Foreign state needs no check of its own, because the ledger compares the digest of each replica
 //! of the original cluster before and after every command.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use littleraft::error::{StartError, StopReason};
 use littleraft_core::MemberId;
@@ -20,8 +20,9 @@ const OLD_DATA_DIR: &str = "/replica/corrupt";
 
 impl<M: Simulated> World<'_, M> {
     pub(crate) fn disks(&mut self) -> &mut Disks {
-        let disks = self.disks.as_mut();
-        disks.expect("the disk-fault mode should be enabled")
+        self.disks
+            .as_mut()
+            .expect("the disk-fault mode should be enabled")
     }
 
     pub(crate) fn volume(&mut self, id: u64) -> &mut Volume {
@@ -33,7 +34,8 @@ impl<M: Simulated> World<'_, M> {
         let cluster = self.cluster;
         for volume in self.disks().mounted.values_mut() {
             if volume.cluster.is_some_and(|own| own != cluster) {
-                (volume.is_foreign, volume.has_intact_state) = (true, false);
+                volume.is_foreign = true;
+                volume.has_intact_state = false;
             }
         }
     }
@@ -74,9 +76,8 @@ impl<M: Simulated> World<'_, M> {
 
     fn has_files(&self, id: u64, dir: &str) -> bool {
         let paths = self.hosts[&id].disk.paths();
-        let is_final = |path: &&std::path::PathBuf| {
-            path.extension().is_none_or(|extension| extension != "tmp")
-        };
+        let is_final =
+            |path: &&PathBuf| path.extension().is_none_or(|extension| extension != "tmp");
         paths
             .iter()
             .filter(is_final)
@@ -113,7 +114,8 @@ impl<M: Simulated> World<'_, M> {
         if self.has_diverged(id) {
             self.reach("divergence detected");
             let volume = self.volume(id);
-            (volume.is_corrupt, volume.has_intact_state) = (true, false);
+            volume.is_corrupt = true;
+            volume.has_intact_state = false;
             volume.is_known_diverged = true;
         }
     }
@@ -157,13 +159,15 @@ impl<M: Simulated> World<'_, M> {
         let has_state = self.has_files(id, MACHINE_DIR);
         let volume = self.volume(id);
         if volume.directory_id != Some(directory_id) {
-            (volume.directory_id, volume.stored) = (Some(directory_id), 0);
+            volume.directory_id = Some(directory_id);
+            volume.stored = 0;
             // A repair has replaced any foreign state.
             volume.is_foreign = false;
         }
         volume.is_foreign |= is_foreign;
         volume.cluster = Some(cluster);
-        (volume.owner, volume.is_corrupt) = (Some(id), false);
+        volume.owner = Some(id);
+        volume.is_corrupt = false;
         volume.has_intact_state = has_state && !volume.is_foreign;
     }
 
