@@ -20,7 +20,7 @@ use crate::{Call, Content, Operation, Violation};
 /// Returns a violation if no order of the operations explains their responses.
 pub fn check(mut history: Vec<Operation>) -> Result<(), Box<Violation>> {
     history.sort_by_key(|operation| operation.called);
-    let is_relevant = is_relevant(&history);
+    let is_relevant = relevant_operations(&history);
     let mut search = Search::new(&history);
     for event in events(&history) {
         match event {
@@ -75,19 +75,19 @@ enum Event {
 fn events(history: &[Operation]) -> Vec<Event> {
     let mut events = Vec::new();
     for (index, operation) in history.iter().enumerate() {
-        events.push((operation.called, 0, Event::Call(index)));
+        events.push((operation.called, Event::Call(index)));
         if let Some(ended) = operation.ended {
-            events.push((ended.max(operation.called), 1, Event::End(index)));
+            events.push((ended.max(operation.called), Event::End(index)));
         }
     }
-    events.sort_by_key(|(at, order, _)| (*at, *order));
-    events.into_iter().map(|(_, _, event)| event).collect()
+    events.sort_by_key(|(at, event)| (*at, matches!(event, Event::End(_))));
+    events.into_iter().map(|(_, event)| event).collect()
 }
 
 /// Returns which operations can affect the result. An operation with an unknown outcome can be
 /// omitted if no other operation observed its value. Faults leave many operations unfinished, so
 /// omitting these operations speeds up the search considerably.
-fn is_relevant(history: &[Operation]) -> Vec<bool> {
+fn relevant_operations(history: &[Operation]) -> Vec<bool> {
     let mut seen: BTreeSet<u64> = history
         .iter()
         .filter_map(|operation| operation.found?.0)

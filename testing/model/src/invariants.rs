@@ -64,13 +64,19 @@ struct Commit {
     committed_in: u64,
 }
 
+/// The indexes that a replica has reached in its current process.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Progress {
+    applied: u64,
+    committed: u64,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct History {
     /// The leader of each term, and its process id.
     pub(crate) leaders: BTreeMap<u64, (ReplicaId, u64)>,
     committed: Vec<Commit>,
-    /// Each replica's applied index and commit index in its current process.
-    progress: BTreeMap<ReplicaId, (u64, u64)>,
+    progress: BTreeMap<ReplicaId, Progress>,
     pub(crate) reads: Reads,
     pub(crate) has_installed: bool,
 }
@@ -102,7 +108,13 @@ impl History {
     /// Resets the progress of a replica that crashed. The replica restarts from its snapshot at
     /// index `saved`.
     pub(crate) fn record_crash(&mut self, id: ReplicaId, saved: u64) {
-        self.progress.insert(id, (saved, 0));
+        self.progress.insert(
+            id,
+            Progress {
+                applied: saved,
+                committed: 0,
+            },
+        );
         self.reads.record_crash(id);
     }
 
@@ -163,7 +175,7 @@ impl History {
     /// Returns the positions of the entries that this replica is the first to commit.
     fn check_commits(&mut self, replica: &Replica) -> Result<Vec<LogId>, Invariant> {
         let raft = &replica.raft;
-        let (_, seen) = self.progress.entry(replica.id()).or_default();
+        let seen = &mut self.progress.entry(replica.id()).or_default().committed;
         ensure(raft.commit_index() >= *seen, Invariant::Committed)?;
         let before = std::mem::replace(seen, raft.commit_index());
         let mut new = Vec::new();
@@ -231,12 +243,12 @@ impl History {
         prefix.for_each(|commit| expected.apply(&commit.entry));
         ensure(expected.digest == installed.digest, Invariant::Snapshots)?;
         self.has_installed = true;
-        self.progress.entry(id).or_default().0 = index;
+        self.progress.entry(id).or_default().applied = index;
         Ok(())
     }
 
     fn check_applied(&mut self, id: ReplicaId, entries: &[Entry]) -> Result<(), Invariant> {
-        let (applied, _) = self.progress.entry(id).or_default();
+        let applied = &mut self.progress.entry(id).or_default().applied;
         for entry in entries {
             *applied += 1;
             let committed = self.committed.get(*applied as usize - 1);

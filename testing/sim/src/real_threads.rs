@@ -60,7 +60,7 @@ fn acknowledged_commands_survive_power_failures() {
     let mut acknowledged = 0;
     for incarnation in 1..=50 {
         let replica = start(&disk);
-        let count = |machine: &Histogram| machine.0.get(&0).copied().unwrap_or(0);
+        let count = |machine: &Histogram| machine.counts.get(&0).copied().unwrap_or(0);
         let recovered = replica
             .read(count)
             .wait()

@@ -53,7 +53,7 @@ fn await_status(replica: &Replica<Histogram>, condition: impl Fn(&Status) -> boo
 #[test]
 fn entries_are_not_durable_before_their_write_returns() {
     let hub = MemoryCluster::new();
-    let disks = [(); 3].map(|()| FaultyDisk::in_memory());
+    let disks: [FaultyDisk; 3] = std::array::from_fn(|_| FaultyDisk::in_memory());
     let replicas = [1, 2, 3].map(|id| {
         let mut config = Config::default();
         config.timeout = TIMEOUT;

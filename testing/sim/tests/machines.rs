@@ -28,7 +28,19 @@ enum Bug {
 }
 
 /// A [`Histogram`] with one of these bugs.
-struct BuggyMachine(HashMap<u8, u64>, Bug);
+struct BuggyMachine {
+    counts: HashMap<u8, u64>,
+    bug: Bug,
+}
+
+impl BuggyMachine {
+    fn new(bug: Bug) -> Self {
+        Self {
+            counts: HashMap::new(),
+            bug,
+        }
+    }
+}
 
 impl RawStateMachine for BuggyMachine {
     type Kind = InMemory;
@@ -39,24 +51,26 @@ impl RawStateMachine for BuggyMachine {
     const COMMAND_ENCODING: Encoding<Bytes> = Encoding::BYTES;
 
     fn apply(&mut self, command: Bytes, _: &Context) -> io::Result<u64> {
-        *self.0.entry(command[0]).or_default() += 1;
-        Ok(match self.1 {
-            Bug::Order => self.0.values().next().copied().unwrap_or_default(),
+        *self.counts.entry(command[0]).or_default() += 1;
+        Ok(match self.bug {
+            Bug::Order => self.counts.values().next().copied().unwrap_or_default(),
             Bug::Clock => Instant::now().elapsed().as_nanos() as u64,
-            Bug::Snapshot => self.0[&command[0]],
+            Bug::Snapshot => self.counts[&command[0]],
         })
     }
+
     fn snapshot(&self) -> io::Result<Vec<u8>> {
-        let min_count = u64::from(self.1 == Bug::Snapshot) + 1;
-        let pairs = self.0.iter().filter(|(_, count)| **count >= min_count);
+        let min_count = if self.bug == Bug::Snapshot { 2 } else { 1 };
+        let pairs = self.counts.iter().filter(|(_, count)| **count >= min_count);
         Ok(pairs
             .flat_map(|(value, count)| [*value].into_iter().chain(count.to_le_bytes()))
             .collect())
     }
+
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         let mut histogram = Histogram::default();
         histogram.restore(snapshot)?;
-        self.0 = histogram.0.into_iter().collect();
+        self.counts = histogram.counts.into_iter().collect();
         Ok(())
     }
 }
@@ -98,7 +112,7 @@ fn each_bug_is_detected_and_diagnosed() {
         (Bug::Clock, "not deterministic"),
         (Bug::Snapshot, "snapshot is incomplete"),
     ] {
-        let failed = simulate(|| BuggyMachine(HashMap::new(), bug), bytes, 1..=200);
+        let failed = simulate(|| BuggyMachine::new(bug), bytes, 1..=200);
         let failed = failed.expect_err("simulation should fail");
         assert!(failed.to_string().contains(text), "{failed}");
         assert!(failed.to_string().contains("(incarnation "), "{failed}");
@@ -109,11 +123,7 @@ fn each_bug_is_detected_and_diagnosed() {
 #[test]
 fn failure_shows_the_diverging_command() {
     let command = |_: &mut Chance<'_>| "pay 5 to Zoë";
-    let failed = simulate(
-        || BuggyMachine(HashMap::new(), Bug::Clock),
-        command,
-        1..=200,
-    );
+    let failed = simulate(|| BuggyMachine::new(Bug::Clock), command, 1..=200);
     let text = failed.expect_err("simulation should fail").to_string();
     assert!(
         text.contains("responded to \"pay 5 to Zoë\" with "),
@@ -123,11 +133,7 @@ fn failure_shows_the_diverging_command() {
 
 #[test]
 fn printed_command_reproduces_the_failure() {
-    let failed = simulate(
-        || BuggyMachine(HashMap::new(), Bug::Snapshot),
-        bytes,
-        1..=200,
-    );
+    let failed = simulate(|| BuggyMachine::new(Bug::Snapshot), bytes, 1..=200);
     let failed = failed.expect_err("simulation should fail");
     if std::env::var_os("LITTLE_RAFT_REPEAT").is_some() {
         panic!("{failed}");
@@ -162,7 +168,7 @@ fn printed_command_reproduces_the_failure() {
 
 #[test]
 fn shrunk_options_reproduce_the_failure() {
-    let mut simulation = Simulation::new(|| BuggyMachine(HashMap::new(), Bug::Snapshot), bytes);
+    let mut simulation = Simulation::new(|| BuggyMachine::new(Bug::Snapshot), bytes);
     let failed = simulation
         .run_all(1..=200)
         .expect_err("simulation should fail");
@@ -228,9 +234,11 @@ impl RawStateMachine for Stored {
         self.count += 1;
         Ok(self.count)
     }
+
     fn snapshot(&self) -> io::Result<Vec<u8>> {
         Ok(self.count.to_le_bytes().to_vec())
     }
+
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
         let mut count = [0; 8];
         snapshot.read_exact(&mut count)?;

@@ -122,36 +122,46 @@ impl Disk for FaultyDisk {
         }
         Ok(self.wrap(path, self.inner.open(path)?))
     }
+
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         if path.parent().is_some_and(|dir| dir.ends_with("snapshots")) {
             drop(self.snapshot_gate.lock());
         }
         Ok(self.wrap(path, self.inner.create(path)?))
     }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.inner.rename(from, to)
     }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.inner.remove(path)
     }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         self.inner.list(dir)
     }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.inner.sync_dir(dir)
     }
+
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         self.inner.create_dir(dir)
     }
+
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
         self.inner.lock(path)
     }
+
     fn free_bytes(&self, _: &Path) -> Option<u64> {
         self.dir.is_some().then(|| self.free())
     }
+
     fn device(&self, path: &Path) -> Option<u64> {
         self.inner.device(path)
     }
+
     fn remove_dir(&self, dir: &Path) -> io::Result<()> {
         self.inner.remove_dir(dir)
     }
@@ -180,19 +190,24 @@ impl DiskFile for FaultyFile {
         self.check_growth(offset + bytes.len() as u64)?;
         self.file.write_at(bytes, offset)
     }
+
     fn reserve(&self, bytes: u64) -> io::Result<()> {
         self.check_growth(bytes)?;
         self.file.reserve(bytes)
     }
+
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         self.file.read_at(buffer, offset)
     }
+
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
     }
+
     fn length(&self) -> io::Result<u64> {
         self.file.length()
     }
+
     fn is_at(&self, path: &Path) -> io::Result<bool> {
         self.file.is_at(path)
     }

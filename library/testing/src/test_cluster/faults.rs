@@ -15,7 +15,7 @@ use super::TestCluster;
 
 /// The limits for the duration of an episode, in milliseconds: shorter than an election timeout,
 /// longer than that, and longer than the timeout of a request.
-const DURATIONS: [u64; 3] = [300, 2_000, 12_000];
+const MAX_EPISODE_MILLIS: [u64; 3] = [300, 2_000, 12_000];
 
 impl<M: RawStateMachine> TestCluster<M> {
     /// Starts to inject random faults in the background, until
@@ -58,7 +58,7 @@ impl<M: RawStateMachine> TestCluster<M> {
             self.sleep_up_to(5).await;
             self.inject_one(&was_up);
         }
-        self.sleep_up_to(self.pick(&DURATIONS)).await;
+        self.sleep_up_to(self.pick(&MAX_EPISODE_MILLIS)).await;
         self.heal();
         self.restart_crashed(was_up);
     }
@@ -91,7 +91,8 @@ impl<M: RawStateMachine> TestCluster<M> {
         };
         let is_settled = |status: &Status| {
             let all_vote = status.members.iter().all(|member| {
-                [member.role, member.next_role] == [Some(Role::Voter); 2]
+                member.role == Some(Role::Voter)
+                    && member.next_role == Some(Role::Voter)
                     && member.replacement.is_none()
             });
             all_vote

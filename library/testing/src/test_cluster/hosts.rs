@@ -53,9 +53,15 @@ pub(super) struct Host {
     pub(super) is_paused: bool,
     /// Starts the application that the host ran last.
     pub(super) restart: Option<Rc<dyn Fn(&Rc<Hosts>) -> Result<(), StartError>>>,
-    /// The replica of that application and its status, until the host crashes.
-    pub(super) running: Option<(AnyReplica, Rc<dyn Fn() -> Status>)>,
+    /// The replica of that application, until the host crashes.
+    pub(super) running: Option<Running>,
     processes: Vec<Rc<RefCell<Process>>>,
+}
+
+pub(super) struct Running {
+    pub(super) replica: AnyReplica,
+    /// Reads the status of the replica, whatever the type of its state machine.
+    status: Rc<dyn Fn() -> Status>,
 }
 
 impl Hosts {
@@ -90,7 +96,7 @@ impl Hosts {
 
     /// Returns the status of a host's replica, unless the host has crashed.
     pub(super) fn status(&self, id: u64) -> Option<Status> {
-        let status = self.get(id).running.as_ref()?.1.clone();
+        let status = self.get(id).running.as_ref()?.status.clone();
         Some(status())
     }
 
@@ -121,7 +127,10 @@ impl Hosts {
             process.borrow_mut().spawn(task);
         }
         let handle = replica.clone();
-        self.get(id).running = Some((Box::new(replica.clone()), Rc::new(move || handle.status())));
+        self.get(id).running = Some(Running {
+            replica: Box::new(replica.clone()),
+            status: Rc::new(move || handle.status()),
+        });
         Ok(replica)
     }
 

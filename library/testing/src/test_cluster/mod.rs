@@ -139,7 +139,7 @@ impl<M: RawStateMachine> TestCluster<M> {
 
     fn try_replica(&self, id: u64) -> Option<Replica<M>> {
         let host = self.hosts.get(id);
-        host.running.as_ref()?.0.downcast_ref().cloned()
+        host.running.as_ref()?.replica.downcast_ref().cloned()
     }
 
     fn current_leader(&self) -> Option<u64> {

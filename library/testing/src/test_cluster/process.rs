@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use littleraft::error::{StartError, StopReason};
@@ -15,11 +16,11 @@ use crate::internal::executor::{Executor, TaskId};
 use crate::internal::random::Random;
 
 /// The monotonic clock at the start of a run. The core subtracts timeouts from it.
-const MONOTONIC_START: u64 = 3_600_000_000_000;
+const MONOTONIC_START_NANOS: u64 = Duration::from_secs(60 * 60).as_nanos() as u64;
 /// The wall clock at the start of a run, which is 2030-01-01.
-const WALL_START: u64 = 1_893_456_000_000_000_000;
-/// The maximum time that a write to the log takes, in nanoseconds.
-const SYNC_MAX: u64 = 3_000_000;
+const WALL_START_NANOS: u64 = 1_893_456_000_000_000_000;
+/// The maximum time that a write to the log takes.
+const SYNC_MAX_NANOS: u64 = 3_000_000;
 
 pub(super) struct Process {
     executor: Executor,
@@ -61,7 +62,7 @@ impl Process {
             let syncs =
                 task.kind == TaskKind::Log && self.is_syncing.swap(false, Ordering::Relaxed);
             let delay = if syncs {
-                self.random.below(SYNC_MAX)
+                self.random.below(SYNC_MAX_NANOS)
             } else {
                 0
             };
@@ -79,7 +80,7 @@ impl Process {
     /// Returns the time at which a task becomes ready by itself.
     pub(super) fn deadline(&self) -> Option<u64> {
         let timer = self.executor.deadline();
-        let timer = timer.map(|at| at.saturating_sub(MONOTONIC_START));
+        let timer = timer.map(|at| at.saturating_sub(MONOTONIC_START_NANOS));
         self.ready.iter().map(|(at, _)| *at).chain(timer).min()
     }
 
@@ -99,8 +100,8 @@ impl Drop for Process {
 
 fn clocks(now: u64) -> Now {
     Now {
-        monotonic: MONOTONIC_START + now,
-        wall: WALL_START + now,
+        monotonic: MONOTONIC_START_NANOS + now,
+        wall: WALL_START_NANOS + now,
     }
 }
 

@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use crate::internal::network::Network;
 use crate::internal::random::{Random, hash};
 
-/// The range of the latency of a message, in nanoseconds.
-const LATENCY: (u64, u64) = (100_000, 2_000_000);
+const MIN_LATENCY_NANOS: u64 = 100_000;
+const MAX_LATENCY_NANOS: u64 = 2_000_000;
 /// The same limit as that of the TCP transport.
 const MAX_MESSAGE_BYTES: usize = (16 << 20) + (64 << 10);
 /// The number of events that the report of a failure shows.
@@ -43,9 +43,17 @@ pub(super) struct State {
     /// The started transports by number, each with its host. If several have the same address, the
     /// oldest one receives.
     inboxes: BTreeMap<u64, (u64, Inbox)>,
-    /// The messages by arrival time and number, each with the sending host and the receiving inbox.
-    in_flight: BTreeMap<(u64, u64), (u64, u64, Box<Message>)>,
+    /// The messages by arrival time and number.
+    in_flight: BTreeMap<(u64, u64), InFlight>,
     last_number: u64,
+}
+
+struct InFlight {
+    /// The sending host.
+    from: u64,
+    /// The number of the receiving inbox.
+    inbox: u64,
+    message: Box<Message>,
 }
 
 impl Shared {
@@ -96,7 +104,11 @@ impl Shared {
         while let Some(next) = state.in_flight.first_entry()
             && next.key().0 <= now
         {
-            let (from, inbox, message) = next.remove();
+            let InFlight {
+                from,
+                inbox,
+                message,
+            } = next.remove();
             if let Some((to, inbox)) = state.inboxes.get(&inbox)
                 && !state.network.cut.contains(&(from, *to))
             {
@@ -171,9 +183,17 @@ impl Cluster for Transport {
         }
         let delay = state.delays.get(&self.host).max(state.delays.get(&to));
         let delay = delay.map_or(0, |delay| delay.as_nanos() as u64);
-        let arrival = self.shared.now() + delay + state.random.between(LATENCY.0, LATENCY.1);
+        let latency = state.random.between(MIN_LATENCY_NANOS, MAX_LATENCY_NANOS);
+        let arrival = self.shared.now() + delay + latency;
         let key = (state.network.keep_order(link, arrival), state.next_number());
-        state.in_flight.insert(key, (self.host, inbox, message));
+        state.in_flight.insert(
+            key,
+            InFlight {
+                from: self.host,
+                inbox,
+                message,
+            },
+        );
         self.shared.driver.wake();
     }
 

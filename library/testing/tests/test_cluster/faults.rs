@@ -223,7 +223,7 @@ async fn new_host_joins_and_removed_member_is_skipped() {
 async fn random_faults_lose_no_acknowledged_write() {
     let test = counters().seeds(1..=20).run(async |cluster| {
         cluster.inject_faults();
-        let clients = [(); 3].map(|()| {
+        let clients: [_; 3] = std::array::from_fn(|_| {
             let cluster = cluster.clone();
             tokio::spawn(async move {
                 let mut acknowledged = 0;

@@ -32,7 +32,9 @@ impl Changes {
             self.committed.insert(0, log.base.membership.clone());
         }
         for (index, membership) in &log.changes {
-            let term = log.term_at(*index).unwrap_or_default();
+            let term = log
+                .term_at(*index)
+                .expect("membership should be in the log");
             let position = LogId::new(*index, term);
             self.seen.entry(position).or_insert(membership.clone());
         }
@@ -91,8 +93,9 @@ impl Changes {
         committed: &Committed,
     ) -> Result<(), Violation> {
         // A restore creates its state before the members' data directories are known.
-        let bases = write.base.as_ref();
-        if let Some(base) = bases.filter(|base| base.position.index > committed.initial) {
+        if let Some(base) = &write.base
+            && base.position.index > committed.initial
+        {
             self.check_base(step, base)?;
         }
         for entry in write.entries.iter() {

@@ -38,9 +38,12 @@ impl Committed {
     /// Returns whether this position is committed. The position before the first entry always
     /// counts as committed.
     pub(super) fn contains(&self, position: LogId) -> bool {
-        let at = position.index.checked_sub(1);
-        let known = at.map(|at| self.entries.get(at as usize));
-        known.is_none_or(|known| known.is_some_and(|(term, _)| *term == position.term))
+        let Some(offset) = position.index.checked_sub(1) else {
+            return true;
+        };
+        self.entries
+            .get(offset as usize)
+            .is_some_and(|(term, _)| *term == position.term)
     }
 
     /// Returns whether an earlier entry of the same term is committed.
@@ -108,7 +111,7 @@ impl Committed {
                 ensure(index == self.entries.len() as u64 + 1, "committed", || {
                     format!("{id} committed {index}, but no replica committed the preceding entry")
                 })?;
-                let term = term.unwrap_or_default();
+                let term = term.expect("committed entry should be in the log");
                 self.entries.push((term, raft.term()));
                 new.push(LogId::new(index, term));
             }

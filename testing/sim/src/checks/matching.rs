@@ -35,25 +35,26 @@ impl Matching {
         let Some(first) = write.entries.first() else {
             return Ok(());
         };
-        let before = first.position.index - 1;
-        let base = write.base.as_ref().map(|base| base.position);
-        let base = base
-            .filter(|base| base.index == before)
-            .map(|base| base.term);
-        let before = base.or(log.term_at(before));
-        let gap = || format!("{} wrote entries after a gap in its log", step.id);
-        ensure(before.is_some(), "log matching", gap)?;
-        let mut before = before.unwrap_or_default();
-        let at = LogId::new(first.position.index - 1, before);
-        self.check_times(step, at, write)?;
+        let previous_index = first.position.index - 1;
+        let previous_term = match &write.base {
+            Some(base) if base.position.index == previous_index => Some(base.position.term),
+            _ => log.term_at(previous_index),
+        };
+        let Some(mut previous_term) = previous_term else {
+            return Err(Violation {
+                invariant: "log matching",
+                description: format!("{} wrote entries after a gap in its log", step.id),
+            });
+        };
+        self.check_times(step, LogId::new(previous_index, previous_term), write)?;
         for entry in write.entries.iter() {
-            let seen = (self.fingerprint(entry), before);
+            let seen = (self.fingerprint(entry), previous_term);
             let known = *self.entries.entry(entry.position).or_insert(seen);
             ensure(known == seen, "log matching", || {
                 let position = entry.position;
                 format!("{position} or its predecessor differs between two logs")
             })?;
-            before = entry.position.term;
+            previous_term = entry.position.term;
         }
         Ok(())
     }

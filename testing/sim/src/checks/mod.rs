@@ -30,6 +30,9 @@ use self::leading::Leading;
 use self::matching::Matching;
 use crate::report::Violation;
 
+/// The number of steps between two comparisons of all terms in a log, which are slow.
+const TERMS_CHECK_INTERVAL: u64 = 512;
+
 /// The state that the checks track for each replica.
 #[derive(Debug)]
 struct ReplicaModel {
@@ -245,7 +248,7 @@ impl Checks {
         }
         self.coverage_points.record_step(step);
         self.steps += 1;
-        if is_new || self.steps.is_multiple_of(512) {
+        if is_new || self.steps.is_multiple_of(TERMS_CHECK_INTERVAL) {
             matching::check_terms(step, &replica.logical)?;
         }
         Ok(())

@@ -4,7 +4,7 @@
 use littleraft::membership::ReplicaId;
 
 use super::commits::{check_commits, commit_through};
-use super::settle::unsettled;
+use super::settle::unsettled_reason;
 use crate::clock::{MILLI, SECOND};
 use crate::driver::run_for;
 use crate::fault::Fault;
@@ -37,7 +37,9 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         run_for(world, 20 * MILLI)?;
     }
     world.ensure(world.faults.data_loss.is_none(), "repair", || {
-        format!("a majority is healthy, but {}", unsettled(world))
+        let reason = unsettled_reason(world);
+        let reason = reason.as_deref().unwrap_or("the data is still lost");
+        format!("a majority is healthy, but {reason}")
     })?;
     run_for(world, 3 * SECOND)?;
     // The operator may have used a different ID for the replacement.

@@ -15,7 +15,26 @@ use crate::settings::setup::TOKEN;
 use crate::state_machine::Simulated;
 use crate::world::World;
 
-/// Checks that a leftover process or a test instance cannot take a member's place or add itself.
+/// The reason why the leader must reject a join request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Defect {
+    /// The request is valid, but the member that it would replace is still running.
+    MemberIsRunning,
+    WrongAddress,
+    WrongToken,
+    UnknownReplica,
+}
+
+impl Defect {
+    const ALL: [Self; 4] = [
+        Self::MemberIsRunning,
+        Self::WrongAddress,
+        Self::WrongToken,
+        Self::UnknownReplica,
+    ];
+}
+
+/// Sends the leader a join request with one defect, and checks that the sender is not admitted.
 pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     let is_allowed = world.faults.allows(Fault::Forgery) && world.faults.allows(Fault::Kill);
     if !is_allowed || world.random.chance(500) {
@@ -38,15 +57,18 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         may_add: false,
         initial_members: Vec::new(),
     };
-    // Except in the first case, the member is silent, so that a valid request would succeed.
-    let case = world.random.below(4);
-    match case {
-        0 => {}
-        1 => request.address = "elsewhere".into(),
-        2 => request.token_hash = Some(token_hash("another token")),
-        _ => (from.replica, request.address) = (ReplicaId(1 << 20), "elsewhere".into()),
+    let defect = world.random.pick(&Defect::ALL);
+    match defect {
+        Defect::MemberIsRunning => {}
+        Defect::WrongAddress => request.address = "elsewhere".into(),
+        Defect::WrongToken => request.token_hash = Some(token_hash("another token")),
+        Defect::UnknownReplica => {
+            from.replica = ReplicaId(1 << 20);
+            request.address = "elsewhere".into();
+        }
     }
-    if case > 0 {
+    // Kill the member, so that the leader would admit the sender if the request had no defect.
+    if defect != Defect::MemberIsRunning {
         world.inject_lasting_fault(member.id.0, Fault::Kill);
         run_for(world, 2 * world.effective_timeout())?;
     }

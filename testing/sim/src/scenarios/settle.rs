@@ -17,15 +17,15 @@ use crate::world::World;
 /// The time that the cluster has to recover after all faults are repaired.
 const RECOVERY_NANOS: u64 = 60 * SECOND;
 
+/// Runs until all members are up and have applied the same entries, and no request is pending.
 pub(super) fn settle(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     let until = world.now + RECOVERY_NANOS;
-    while !is_settled(world) {
+    while let Some(reason) = unsettled_reason(world) {
         stop_unknown_peers(world);
         if world.now > until {
-            let unsettled = unsettled(world);
             world.violate(
                 "liveness",
-                format!("one minute after all faults were repaired, {unsettled}"),
+                format!("one minute after all faults were repaired, {reason}"),
             );
         }
         step(world)?;
@@ -33,42 +33,42 @@ pub(super) fn settle(world: &mut World<'_, impl Simulated>) -> Result<(), Violat
     Ok(())
 }
 
-fn is_settled(world: &World<'_, impl Simulated>) -> bool {
-    unsettled(world).is_empty()
-}
-
-pub(super) fn unsettled(world: &World<'_, impl Simulated>) -> String {
+/// Returns why the cluster has not recovered yet, or `None` if it has.
+pub(super) fn unsettled_reason(world: &World<'_, impl Simulated>) -> Option<String> {
     if let Some(DataLoss::Lost(id) | DataLoss::Replaced(id)) = world.faults.data_loss {
-        return format!("replica {id} has not been removed or promoted yet");
+        return Some(format!("replica {id} has not been removed or promoted yet"));
     }
     if let Some(DataLoss::Detected(id) | DataLoss::Repairing(id)) = world.faults.data_loss {
         let error = &world.hosts[&id].last_error;
-        return format!("replica {id} has not been repaired: {error}");
+        return Some(format!("replica {id} has not been repaired: {error}"));
     }
     if !world.clients.pending.is_empty() || !world.operator.changes.is_empty() {
         let operations = world.clients.pending.len();
         let changes = world.operator.changes.len();
-        return format!(
+        return Some(format!(
             "{operations} operations and {changes} membership changes are still pending"
-        );
+        ));
     }
     if !world.operator.joins.is_empty() {
-        return "a new replica is still waiting to join".into();
+        return Some("a new replica is still waiting to join".into());
     }
     if let Some(id) = world.outdated_address() {
-        return format!("the address of replica {id} has not been updated");
+        return Some(format!("the address of replica {id} has not been updated"));
     }
     if !world.operator.transfers.is_empty() {
-        return "a leadership transfer is still pending".into();
+        return Some("a leadership transfer is still pending".into());
     }
     let is_down = |id: &u64| world.hosts[id].running.is_none();
     if let Some(id) = world.members().into_iter().find(is_down) {
         let error = &world.hosts[&id].last_error;
-        return format!("replica {id} is not running: {error}");
+        return Some(format!("replica {id} is not running: {error}"));
     }
     let mut members = world.checks.members().members.iter();
     if let Some(member) = members.find(|member| member.replacement.is_some()) {
-        return format!("the replacement of replica {} has not ended", member.id);
+        return Some(format!(
+            "the replacement of replica {} has not ended",
+            member.id
+        ));
     }
     let all: Vec<_> = world
         .members_running()
@@ -78,26 +78,25 @@ pub(super) fn unsettled(world: &World<'_, impl Simulated>) -> String {
         .iter()
         .find(|(progress, _)| progress.state == State::Leader)
     else {
-        return "there is no leader".into();
+        return Some("there is no leader".into());
     };
     let is_witness = |id| world.hosts[&id].setup.is_witness;
     if world.leader().is_some_and(is_witness) {
-        return "a witness has not transferred leadership yet".into();
+        return Some("a witness has not transferred leadership yet".into());
     }
     if let Some(id) = preferred_voter(world) {
-        return format!("replica {id} has a higher priority than the leader");
+        return Some(format!(
+            "replica {id} has a higher priority than the leader"
+        ));
     }
     let last = leader.last;
     let term = leader.term;
-    let lagging = all
+    let (progress, applied) = all
         .iter()
-        .find(|(progress, applied)| *applied != last || progress.term != term);
-    match lagging {
-        Some((progress, applied)) => {
-            format!("a replica has applied only {applied} of {last} entries: {progress:?}")
-        }
-        None => String::new(),
-    }
+        .find(|(progress, applied)| *applied != last || progress.term != term)?;
+    Some(format!(
+        "a replica has applied only {applied} of {last} entries: {progress:?}"
+    ))
 }
 
 /// Returns a voter with a higher priority than the leader's.

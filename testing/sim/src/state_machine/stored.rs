@@ -63,7 +63,12 @@ impl Stored {
         file.read_at(&mut bytes, 0)?;
         let corrupted =
             |_: DecodeError| io::Error::other(format!("{} is corrupted", path.display()));
-        let Content(position, library, state, applied) = parse(bytes.into()).map_err(corrupted)?;
+        let Content {
+            position,
+            library,
+            state,
+            applied,
+        } = parse(bytes.into()).map_err(corrupted)?;
         machine.restore(&mut state.reader() as &mut dyn Read)?;
         store.stored = (position, LibraryState(library));
         store.exists = true;
@@ -131,7 +136,12 @@ impl Stored {
         machine.snapshot()?.write_to(&mut state)?;
         let dir = Path::new(MACHINE_DIR);
         let file = self.disk.create(&dir.join("state.tmp"))?;
-        let content = Content(upto, library.0.clone(), state.into(), self.applied);
+        let content = Content {
+            position: upto,
+            library: library.0.clone(),
+            state: state.into(),
+            applied: self.applied,
+        };
         file.write_at(&encode(&content), 0)?;
         file.sync_data()?;
         self.disk
@@ -146,12 +156,16 @@ impl Stored {
 /// The contents of the state file, after its checksum.
 #[derive(Encode, Decode)]
 #[cbor(context_bound = "AsRef<Bytes>")]
-struct Content(
-    #[n(0)] LogId,
-    #[cbor(n(1), with = "codec::payload")] Bytes,
-    #[cbor(n(2), with = "codec::payload")] Bytes,
-    #[n(3)] u64,
-);
+struct Content {
+    #[n(0)]
+    position: LogId,
+    #[cbor(n(1), with = "codec::payload")]
+    library: Bytes,
+    #[cbor(n(2), with = "codec::payload")]
+    state: Bytes,
+    #[n(3)]
+    applied: u64,
+}
 
 fn encode(content: &Content) -> BytesMut {
     let content = content.to_bytes();
