@@ -172,7 +172,8 @@ impl History {
         ensure(earlier.all(has), Invariant::LeaderCompleteness)
     }
 
-    /// Returns the positions of the entries that this replica is the first to commit.
+    /// Checks the entries that a replica has committed since its last step. Returns the positions
+    /// of those that it is the first to commit.
     fn check_commits(&mut self, replica: &Replica) -> Result<Vec<LogId>, Invariant> {
         let raft = &replica.raft;
         let seen = &mut self.progress.entry(replica.id()).or_default().committed;

@@ -137,7 +137,7 @@ impl World {
     }
 
     /// Starts the joining hosts that can reach `id` and that its committed membership lists. This
-    /// stands for the join requests, which the node handles.
+    /// simulates the join requests, which are handled outside the core.
     pub(crate) fn accept_joiners(&mut self, id: u64) {
         let is_connected =
             |other| !self.cut.contains(&(id, other)) && !self.cut.contains(&(other, id));

@@ -419,8 +419,8 @@ impl World {
             .collect()
     }
 
-    /// The other clocks advance so that leader stickiness no longer applies. Those of leaders do
-    /// not, so that a partitioned leader does not step down yet.
+    /// Fires a replica's election timer. The other clocks advance so that leader stickiness no
+    /// longer applies, except those of leaders, so that a partitioned one does not step down yet.
     fn time_out(&mut self, id: u64) {
         for host in self.hosts.values_mut() {
             if !host.is_leader() {

@@ -150,6 +150,7 @@ pub fn entry(index: u64, term: u64) -> Entry {
     }
 }
 
+/// Returns the message with the fields that the options of a command override.
 pub fn with_overrides(mut message: Message, words: &Words<'_>) -> Message {
     let set = |field: &mut u64, name| *field = words.number(name).unwrap_or(*field);
     set(&mut message.cluster, "cluster");

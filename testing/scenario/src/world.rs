@@ -27,6 +27,7 @@ pub enum Verbosity {
 pub struct Rounds(Vec<ReadRound>);
 
 impl Rounds {
+    /// Returns the suffix of a transcript line, which is empty for a message without a read round.
     pub fn label(&mut self, round: ReadRound) -> String {
         if round == ReadRound::default() {
             return String::new();

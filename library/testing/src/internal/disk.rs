@@ -286,7 +286,7 @@ impl SimDisk {
         self.state().failing_reads = one_in;
     }
 
-    /// Returns whether a read has failed since the last call.
+    /// Returns whether a read has failed, and resets that flag.
     pub fn take_read_failure(&self) -> bool {
         mem::take(&mut self.state().has_failed_to_read)
     }
@@ -345,7 +345,7 @@ impl File {
         self.bytes.clone_from(&self.durable);
     }
 
-    /// Writes to the page cache. `chance` selects which of the affected dirty sectors are written
+    /// Writes to the page cache. `seed` selects which of the affected dirty sectors are written
     /// back first.
     fn write(&mut self, bytes: &[u8], offset: usize, seed: u64) {
         if bytes.is_empty() {

@@ -17,7 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::disk::{Failure, SimDisk};
 use super::random::Random;
 
-/// The amount by which the coarse clock jumps, which ends a slice of the applier.
+/// The amount by which the coarse clock jumps, which makes the applier yield during a batch.
 const UPTIME_JUMP: Duration = Duration::from_millis(100);
 
 type LocalFuture = Pin<Box<dyn Future<Output = ()>>>;
@@ -145,7 +145,7 @@ impl Executor {
         }
     }
 
-    /// Sets how many of a thousand readings of the coarse clock report that work has taken long.
+    /// Sets the probability that the coarse clock jumps when it is read, which simulates slow work.
     pub fn set_slowness(&self, permille: u64) {
         self.shared.lock().jump_permille = permille;
     }

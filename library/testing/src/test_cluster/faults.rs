@@ -13,8 +13,8 @@ use tokio::time::{sleep, timeout};
 
 use super::TestCluster;
 
-/// The limits for the duration of an episode, in milliseconds: shorter than an election timeout,
-/// longer than that, and longer than the timeout of a request.
+/// The limits for the duration of an episode: shorter than an election timeout, longer than that,
+/// and longer than the timeout of a request.
 const MAX_EPISODE_MILLIS: [u64; 3] = [300, 2_000, 12_000];
 
 impl<M: RawStateMachine> TestCluster<M> {
@@ -116,7 +116,8 @@ impl<M: RawStateMachine> TestCluster<M> {
         }
     }
 
-    /// A full disk stops a replica that is still creating its files.
+    /// Returns whether a host has crashed, or a disk error has stopped its replica. A full disk
+    /// does that to a replica that is still creating its files.
     fn needs_restart(&self, id: u64) -> bool {
         let Some(status) = self.hosts.status(id) else {
             return self.hosts.get(id).restart.is_some();

@@ -84,7 +84,7 @@ impl Process {
         self.ready.iter().map(|(at, _)| *at).chain(timer).min()
     }
 
-    /// Lets the power fail in the middle of a worker's job, if it is busy.
+    /// Cuts the power in the middle of a worker's job, if it is busy.
     pub(super) fn interrupt(&mut self, disk: &SimDisk) {
         self.executor.interrupt(disk, &mut self.random);
     }

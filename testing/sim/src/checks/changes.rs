@@ -92,7 +92,7 @@ impl Changes {
         write: &Write,
         committed: &Committed,
     ) -> Result<(), Violation> {
-        // A restore creates its state before the members' data directories are known.
+        // Skip an imported or restored snapshot, whose membership has no directory ids yet.
         if let Some(base) = &write.base
             && base.position.index > committed.initial
         {

@@ -81,7 +81,8 @@ impl Committed {
         Ok(())
     }
 
-    /// Returns the positions of the entries that this replica is the first to commit.
+    /// Checks the entries that a replica has committed since its last step. Returns the positions
+    /// of those that it is the first to commit.
     pub(super) fn check_commits(
         &mut self,
         step: &Step<'_>,

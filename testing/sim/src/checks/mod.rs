@@ -66,7 +66,7 @@ pub(crate) struct Step<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Checks {
     replicas: BTreeMap<ReplicaId, ReplicaModel>,
-    /// The last logs of the data directories that others have succeeded.
+    /// The last log of each data directory that has been replaced.
     former: BTreeMap<MemberId, LogImage>,
     election: Election,
     matching: Matching,

@@ -35,7 +35,7 @@ impl Submission {
         Self { timeout, ..self }
     }
 
-    /// Returns this request, optionally restricted to one term.
+    /// Returns this submission, optionally restricted to one term.
     pub(crate) fn with_required_term(self, required_term: Option<u64>) -> Self {
         Self {
             required_term,

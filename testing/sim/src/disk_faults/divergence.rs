@@ -19,8 +19,8 @@ pub(super) fn diverge(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
             .is_ok()
 }
 
-/// Reverts each divergence that is still undetected, which it remains forever if no majority
-/// has the same digest.
+/// Reverts each undetected divergence. A divergence is never detected if no majority has the same
+/// digest.
 pub(super) fn end_undetected_divergence(world: &mut World<'_, impl Simulated>) {
     for id in world.host_ids() {
         if world.has_diverged(id) && !world.volume(id).is_known_diverged {

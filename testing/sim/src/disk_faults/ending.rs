@@ -75,7 +75,7 @@ fn wipe_stuck_hosts(world: &mut World<'_, impl Simulated>) {
         let joiner = host.process.as_ref().filter(|_| host.is_joining());
         let state = joiner.and_then(|process| process.cluster_of_state);
         let has_former_state = state.is_some_and(|cluster| cluster != world.cluster);
-        // A replaced directory is not notified if the voters that it lists are gone too.
+        // A replaced directory keeps running if all voters that could notify it were replaced too.
         let is_forgotten = host.running.as_ref().is_some_and(|running| {
             let mut voters = running.membership().voting_ids();
             !members.contains(running.raft().config().id)

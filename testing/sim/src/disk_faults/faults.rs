@@ -86,7 +86,7 @@ pub(super) fn inject_disk_fault(
     (!must_keep_quorum || world.has_quorum_of_disks(Some(id))) && apply_disk_fault(world, fault, id)
 }
 
-/// Like [`inject_disk_fault`](inject_disk_fault), even if the cluster needs the member.
+/// Like [`inject_disk_fault`], even if the cluster needs the member for its quorum.
 pub(super) fn apply_disk_fault(
     world: &mut World<'_, impl Simulated>,
     fault: DiskFault,
@@ -229,7 +229,7 @@ fn install_foreign_state(world: &mut World<'_, impl Simulated>, id: u64) -> bool
     true
 }
 
-/// Runs another cluster with durable states, which may have the same flags.
+/// Runs another cluster with durable states, which may have the same initial members.
 fn run_other_cluster<'w, M: Simulated>(world: &'w mut World<'_, M>, size: u64) -> World<'w, M> {
     let options = Options {
         replicas: Some((size, size)),

@@ -166,7 +166,7 @@ fn run_episode(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Injects another disk fault at some step of a member's way back into the cluster.
+/// Injects another disk fault at a random point while a member rejoins the cluster.
 fn interrupt_rejoin(world: &mut World<'_, impl Simulated>, id: u64) -> Result<(), Violation> {
     world.start(id);
     let delay = world.random.below(2 * world.election_nanos());

@@ -67,7 +67,7 @@ impl<M: Simulated> Host<M> {
         self.repair = None;
     }
 
-    /// Returns whether the replica is waiting to enter a cluster, and takes inputs.
+    /// Returns whether the replica is waiting to enter a cluster.
     pub(crate) fn is_joining(&self) -> bool {
         let phase = self.process.as_ref().map(|process| process.phase);
         matches!(phase, Some(Phase::Waiting | Phase::Entering))

@@ -24,14 +24,14 @@ pub(super) fn change_members(world: &mut World<'_, impl Simulated>, id: u64) {
         .iter()
         .map(|member| member.id.0)
         .collect();
-    // A delayed join request succeeds only while its member is silent.
-    let is_silent = |member: &&u64| {
+    // Simulate a delayed join request, which succeeds only while the member is unreachable.
+    let is_unreachable = |member: &&u64| {
         world.hosts[member].running.is_none() || world.network.cut.contains(&(**member, id))
     };
-    if let Some(&silent) = members.iter().find(is_silent)
+    if let Some(&unreachable_id) = members.iter().find(is_unreachable)
         && world.random.chance(50)
     {
-        let claim = Change::Claim(MemberId::new(silent, world.random.next() | 1));
+        let claim = Change::Claim(MemberId::new(unreachable_id, world.random.next() | 1));
         return world.propose_change(id, vec![claim], None);
     }
     let mut changes = Vec::new();

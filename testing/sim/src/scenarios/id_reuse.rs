@@ -12,6 +12,8 @@ use crate::report::Violation;
 use crate::state_machine::Simulated;
 use crate::world::World;
 
+/// The roles of the five members:
+///
 /// ```text
 ///   lost     is wiped, and returns under its old id; only it has the newest entry
 ///   offline  still expects the old data directory of `lost`

@@ -22,6 +22,8 @@ const SLOW_TIMING: Timing = Timing {
     election: Duration::from_millis(600),
 };
 
+/// The two sides of the partition:
+///
 /// ```text
 ///   leader, new    are a majority of the new voters
 ///   old, third     are a majority of the old voters, and never see that `new` replaces `old`

@@ -51,6 +51,8 @@ fn votes(world: &World<'_, impl Simulated>, id: u64) -> bool {
     running.is_some_and(|replica| replica.membership().is_voter(ReplicaId(id)))
 }
 
+/// Restores members from outdated backups. With three members, their roles are:
+///
 /// ```text
 ///   1   restored from an old backup     elects a leader together with 2
 ///   2   was partitioned, and is lagging

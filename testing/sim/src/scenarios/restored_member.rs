@@ -13,15 +13,16 @@ use crate::report::Violation;
 use crate::state_machine::Simulated;
 use crate::world::World;
 
+/// The roles of the three members:
+///
 /// ```text
 ///   first    has all data, is re-elected after a restart, and then fails
 ///   second   was partitioned, and is lagging
 ///   third    restored from a backup, and notified of its loss before the restart
 /// ```
 ///
-/// Runs the scenario. At the end of the scenario, the second and third replicas form a
-/// majority. However, neither of them is allowed to become the leader, because both are missing
-/// committed entries.
+/// In the end, the second and third replicas form a majority, but neither may become the leader,
+/// because both are missing committed entries.
 pub(super) fn run(
     world: &mut World<'_, impl Simulated>,
     [first, second, third]: [u64; 3],

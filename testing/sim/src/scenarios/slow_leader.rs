@@ -1,4 +1,4 @@
-//! Scenario: a clearly worse leader is replaced, and equally slow members never trade leadership.
+//! Scenario: a slow leader is replaced, but leadership stays if all members are equally slow.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Scenario: the links of a settled cluster become slow, which must cost only latency.
+//! Scenario: the links of a settled cluster become slow, which must affect only latency.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let bytes = world.random.pick(&[1 << 10, 32 << 10, 256 << 10]);
     commit_in_time(world, &members, limits, bytes)?;
     world.reach("large command committed on slow links");
-    // A queue that fills at once looks like a failure if it exceeds the timeout.
+    // A long queue can suddenly delay heartbeats by more than the election timeout.
     let may_time_out = limits.queue > 10 * MILLI;
     let is_preferred = world
         .checks

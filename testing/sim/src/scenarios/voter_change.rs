@@ -50,7 +50,8 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     } else if !is_removed {
         world.reach("removal rejected beside a fault");
     }
-    // If compaction has let the member store new entries, filling up again is a further fault.
+    // Free the disk if compaction has made room for new entries, because running out of space
+    // again would be a second fault.
     if kind == Fault::FullDisk && world.hosts[&failed].durable.log().last() > last {
         world.hosts[&failed].disk.set_free_space(None);
     }

@@ -47,7 +47,8 @@ impl<M: RawStateMachine> SharedMachine<M> {
         self.machine.lock()
     }
 
-    /// Each diverged replica has a different digest, so they never outvote the others.
+    /// Returns the digest of the state. Each diverged replica has a different one, so that diverged
+    /// replicas never form a majority.
     pub(crate) fn digest(&self) -> Option<u64> {
         let has_diverged = self.disk.open(DIVERGENCE_FILE.as_ref()).is_ok();
         let deviation = if has_diverged { self.incarnation.id } else { 0 };

@@ -56,6 +56,6 @@ pub(crate) enum Origin {
     /// One member bootstraps the cluster, and the others join it.
     Grown,
     /// The cluster is recovered from one member. The others are added again, and keep their
-    /// original flags.
+    /// original settings.
     Recovered,
 }

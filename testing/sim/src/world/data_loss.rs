@@ -112,7 +112,7 @@ impl<M: Simulated> World<'_, M> {
             return;
         }
         self.checks.record_repair(id);
-        // Even on its old directory, it may not have its role.
+        // The repair continues until it has its role back, even if it has kept its directory.
         self.faults.data_loss = Some(DataLoss::Repairing(id));
     }
 

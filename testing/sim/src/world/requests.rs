@@ -137,7 +137,7 @@ impl<M: Simulated> World<'_, M> {
 
     /// Requests a leadership transfer on this replica, possibly to an ineligible target.
     pub(crate) fn transfer_leadership(&mut self, id: u64) {
-        // A leader that has been deposed may learn of its successor before it handles the request.
+        // A leader that has been deposed may discover its successor before it handles the request.
         let latest = self.leaders.values().next_back();
         let leader = Some(id).filter(|id| self.claims_leadership(*id) && latest == Some(id));
         let mut others: Vec<u64> = self.members();

@@ -66,12 +66,12 @@ impl<M: Simulated> World<'_, M> {
         }
     }
 
-    /// Returns the time that a task's next poll stands for.
+    /// Returns the delay before a task's next poll, which simulates the duration of its work.
     fn task_delay(&mut self, id: u64, task: TaskId) -> u64 {
         let process = self.process(id);
         let has_read = task.kind == TaskKind::ReadLog && process.log_reads.record_wakeup(task);
         let kind = match task.kind {
-            // These workers take their work at once, so that later work has to wait for it.
+            // An idle worker starts a batch at once, so that later work has to wait for that batch.
             TaskKind::Apply if !process.is_applying => TaskKind::Raft,
             TaskKind::Log if !process.is_syncing => TaskKind::Raft,
             kind => kind,

@@ -86,7 +86,7 @@ impl<M: Simulated> World<'_, M> {
                 self.host(id).is_decommissioned = true;
                 self.reach("replica removed");
             }
-            // A delayed claim has displaced it while it was a silent replacement.
+            // A delayed join request has taken its place while it was an unreachable replacement.
             StopReason::Replaced => {
                 self.log_event(format!("the operator wipes {id}"));
                 self.wipe_volume(id);

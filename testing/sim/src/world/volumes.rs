@@ -40,7 +40,7 @@ impl<M: Simulated> World<'_, M> {
         }
     }
 
-    /// Records that only a wipe lets this member return.
+    /// Records that this member cannot rejoin until the operator wipes it.
     pub(super) fn request_wipe(&mut self, id: u64) {
         self.volume(id).needs_operator = true;
     }
@@ -120,7 +120,7 @@ impl<M: Simulated> World<'_, M> {
         }
     }
 
-    /// Checks a replica that has started.
+    /// Checks that a replica has not started on a state that is known to have diverged.
     fn check_not_diverged(&mut self, id: u64) {
         let was_known = std::mem::take(&mut self.volume(id).is_known_diverged);
         if was_known && self.has_diverged(id) {
@@ -246,8 +246,8 @@ impl<M: Simulated> World<'_, M> {
         self.reach("old data deleted after a repair");
     }
 
-    /// Checks that a member refuses to start only for a true reason. Returns `false` if the error
-    /// has none of these reasons.
+    /// Checks that a member refuses to start only if the state of its volume justifies the error.
+    /// Returns whether it does.
     pub(super) fn check_start_error(&mut self, id: u64, error: &StartError) -> bool {
         let is_mounted = self.hosts[&id].disk.is_mounted();
         let is_alone = self.initial_members.len() == 1 && self.member_file(id).is_none();
@@ -288,7 +288,7 @@ impl<M: Simulated> World<'_, M> {
             self.reach("replaced directory stopped");
             self.request_wipe(id);
         } else if is_conflict && !self.volume(id).is_foreign && !self.has_quorum_of_disks(None) {
-            // Once the wiped majority has joined a duplicate, the original looks like one too.
+            // If the wiped majority has joined a duplicate cluster, the original one may stop.
             self.request_wipe(id);
         } else if !self.volume(id).is_foreign {
             let text = format!("replica {id} of the original cluster stopped: {reason}");
