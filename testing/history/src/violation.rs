@@ -22,7 +22,8 @@ impl fmt::Display for Violation {
         let possible: Vec<String> = self.possible.iter().map(ToString::to_string).collect();
         writeln!(
             f,
-            "the history of {:?} is not linearizable: when the marked operation ended, the register may have held {}",
+            "the history of {:?} is not linearizable: when the marked operation ended, the \
+             register may have held {}",
             self.key,
             possible.join(" or ")
         )?;

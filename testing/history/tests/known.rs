@@ -242,7 +242,9 @@ fn violation_shows_the_history_and_possible_values() {
         "2 4000000 5500000 get = -",
     ]);
     let violation = check(stale).expect_err("lost write should be detected");
-    let expected = "the history of \"k\" is not linearizable: when the marked operation ended, the register may have held 1
+    let expected = "\
+        the history of \"k\" is not linearizable: when the marked operation ended, \
+        the register may have held 1
            0.000 to 1.000        client 1: put 1
            2.000 to ?            client 1: put 2
 >>>        4.000 to 5.500        client 2: get, found nothing

@@ -163,8 +163,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the state after the next delivery, sync or join step that has an effect, or `None` if
-    /// there is none.
+    /// Returns the state after the next delivery, sync or join step that has an effect, or `None`
+    /// if there is none.
     fn settle_once(&self, state: &State) -> Option<State> {
         if state.violation.is_some() {
             return None;

@@ -40,7 +40,8 @@ pub(crate) struct Replica {
     pub(crate) raft: Raft,
     /// Whether the host was wiped and has not been accepted yet. Its core does not run until then.
     pub(crate) is_joining: bool,
-    /// The wiped disks. They count in the invariants, because their replies may still be in transit.
+    /// The wiped disks. They count in the invariants, because their replies may still be in
+    /// transit.
     wiped: Vec<(MemberId, Arc<Disk>)>,
     /// The time on its clock, in nanoseconds.
     pub(crate) clock: u64,

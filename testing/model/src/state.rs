@@ -64,8 +64,8 @@ impl State {
         });
     }
 
-    /// Sorts the messages whose order does not matter, so that equal states compare equal, and drops
-    /// those that a joining host would ignore.
+    /// Sorts the messages whose order does not matter, so that equal states compare equal, and
+    /// drops those that a joining host would ignore.
     pub(crate) fn normalize(&mut self) {
         let now = self.now;
         let replicas = &self.replicas;

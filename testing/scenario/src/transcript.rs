@@ -121,7 +121,8 @@ pub fn message(message: &Message, rounds: &mut Rounds) -> String {
                     hint,
                 } => {
                     format!(
-                        "AppendEntries rejected, no entry {prev_log_index}, hint {hint}, term {term}"
+                        "AppendEntries rejected, no entry {prev_log_index}, hint {hint}, term \
+                         {term}"
                     )
                 }
                 AppendOutcome::Heartbeat => format!("Heartbeat ok{round}"),

@@ -62,7 +62,8 @@ pub struct World {
     pub(crate) rounds: Rounds,
     transcript: Vec<String>,
     violations: Vec<Violation>,
-    /// For each read, by ticket, the index of the last command that was committed before it started.
+    /// For each read, by ticket, the index of the last command that was committed before it
+    /// started.
     pub(crate) reads: BTreeMap<u64, u64>,
     /// The committed entry at each index and the leader of each term, as first observed.
     pub(crate) committed: BTreeMap<u64, Commit>,

@@ -59,8 +59,8 @@ fn failure(report: &Report, arguments: &Arguments) {
 
 fn line(report: &Report) -> String {
     format!(
-        "seed {:>4}: {} replicas, {:>3} s, {:>6} events, {:>5} committed, {:>5} acknowledged, {:>5} reads, \
-         {:>5} refused, {:>4} unknown, hash {:016x}",
+        "seed {:>4}: {} replicas, {:>3} s, {:>6} events, {:>5} committed, {:>5} acknowledged, \
+         {:>5} reads, {:>5} refused, {:>4} unknown, hash {:016x}",
         report.seed,
         report.replicas,
         report.virtual_nanos / 1_000_000_000,
@@ -80,8 +80,9 @@ fn json(report: &Report) -> String {
         None => "null".into(),
     };
     format!(
-        "{{\"seed\": {}, \"replicas\": {}, \"virtual_ms\": {}, \"events\": {}, \"committed\": {}, \"acknowledged\": {}, \
-         \"reads\": {}, \"refused\": {}, \"unknown\": {}, \"hash\": \"{:016x}\", \"violation\": {violation}}}",
+        "{{\"seed\": {}, \"replicas\": {}, \"virtual_ms\": {}, \"events\": {}, \"committed\": {}, \
+         \"acknowledged\": {}, \"reads\": {}, \"refused\": {}, \"unknown\": {}, \
+         \"hash\": \"{:016x}\", \"violation\": {violation}}}",
         report.seed,
         report.replicas,
         report.virtual_nanos / 1_000_000,
@@ -113,9 +114,10 @@ pub(crate) fn tally(tally: &Tally, wall: Duration, arguments: &Arguments) {
             .map(|(name, count)| format!("{name:?}: {count}"))
             .collect();
         println!(
-            "{{\"seeds\": {seeds}, \"failed\": {:?}, \"simulated_s\": {simulated:.0}, \"wall_s\": {wall:.1}, \
-             \"cpu_s\": {cpu:.1}, \"speedup\": {speedup:.0}, \"speedup_per_core\": {per_core:.0}, \
-             \"operations_per_s\": {operations:.0}, \"hash\": \"{hash:016x}\", \"coverage\": {{{}}}}}",
+            "{{\"seeds\": {seeds}, \"failed\": {:?}, \"simulated_s\": {simulated:.0}, \
+             \"wall_s\": {wall:.1}, \"cpu_s\": {cpu:.1}, \"speedup\": {speedup:.0}, \
+             \"speedup_per_core\": {per_core:.0}, \"operations_per_s\": {operations:.0}, \
+             \"hash\": \"{hash:016x}\", \"coverage\": {{{}}}}}",
             tally.failed,
             counts.join(", ")
         );

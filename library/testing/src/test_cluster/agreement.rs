@@ -42,7 +42,8 @@ impl<M: RawStateMachine> TestCluster<M> {
         for replica in self.members() {
             if let Some(mismatch) = replica.status().digest_mismatch {
                 panic!(
-                    "replica {} has found different digests, so `apply` is not deterministic: {mismatch:?}",
+                    "replica {} has found different digests, so `apply` is not deterministic: \
+                     {mismatch:?}",
                     replica.id()
                 );
             }

@@ -124,8 +124,8 @@ impl<M: RawStateMachine> Test<M> {
             biased;
             () = body => {}
             () = sleep(self.time_limit) => panic!(
-                "the test has not finished after {:?} of virtual time; check whether it waits for a \
-                 host that is paused or down, or for a real socket, file or thread; if it needs \
+                "the test has not finished after {:?} of virtual time; check whether it waits for \
+                 a host that is paused or down, or for a real socket, file or thread; if it needs \
                  longer, raise `Test::time_limit`",
                 self.time_limit
             ),
@@ -181,8 +181,8 @@ impl Run {
             .collect();
         let hosts = hosts.join("\n");
         format!(
-            "seed {seed} failed after {:.3} s: {}\nThe last events:\n{events}\nThe hosts:\n{hosts}\n\
-             To replay it, run this test with {SEED_VARIABLE}={seed}",
+            "seed {seed} failed after {:.3} s: {}\nThe last events:\n{events}\n\
+             The hosts:\n{hosts}\nTo replay it, run this test with {SEED_VARIABLE}={seed}",
             shared.origin.elapsed().as_secs_f64(),
             message.unwrap_or("no panic message"),
         )

@@ -206,7 +206,8 @@ pub(crate) fn poll_transfers(world: &mut World<'_, impl Simulated>) {
         let has_led = world.leaders.values().any(|known| *known == leader.0);
         if !has_led || Some(leader.0) == former {
             let text = format!(
-                "replica {leader} was reported as the successor of {former:?}, but did not take over"
+                "replica {leader} was reported as the successor of {former:?}, but did not take \
+                 over"
             );
             world.violate("valid leader", text);
         }

@@ -72,8 +72,8 @@ impl Committed {
                     let leader_term = raft.term();
                     let actual = raft.term_at(index);
                     format!(
-                        "{id} is leader of term {leader_term} but lacks {index}@{term}, committed in \
-                         term {commit_term} (its term at that index: {actual:?})",
+                        "{id} is leader of term {leader_term} but lacks {index}@{term}, committed \
+                         in term {commit_term} (its term at that index: {actual:?})",
                     )
                 },
             )?;

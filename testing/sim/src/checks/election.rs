@@ -30,7 +30,7 @@ impl Election {
         }
     }
 
-    /// Checks the leader of a replica's term, and returns whether the replica has just been elected.
+    /// Checks the leader of a replica's term. Returns whether the replica has just been elected.
     pub(super) fn check_leader(
         &mut self,
         step: &Step<'_>,

@@ -475,7 +475,8 @@ impl<M: Simulated> Clients<M> {
         if applied < self.max_acknowledged {
             let max_acknowledged = self.max_acknowledged;
             let text = format!(
-                "acknowledged index {max_acknowledged} was lost: the final applied index is {applied}"
+                "acknowledged index {max_acknowledged} was lost: the final applied index is \
+                 {applied}"
             );
             self.violate("durability", text);
         }

@@ -87,7 +87,8 @@ impl Ledger {
                 let known = known.by;
                 let new = new.by;
                 let text = format!(
-                    "{description}, at index {index}: {known} applied it at {first}, and {new} at {second}"
+                    "{description}, at index {index}: {known} applied it at {first}, and {new} at \
+                     {second}"
                 );
                 self.violate("state machine safety", text);
             }

@@ -23,26 +23,17 @@ impl<M: Simulated> World<'_, M> {
             return;
         };
         let incarnation = process.incarnation;
+        let run = |task| SimEvent::Run {
+            id,
+            incarnation,
+            task,
+        };
         for task in mem::take(&mut process.log_reads.released) {
-            self.enqueue(
-                0,
-                SimEvent::Run {
-                    id,
-                    incarnation,
-                    task,
-                },
-            );
+            self.enqueue(0, run(task));
         }
         while let Some(task) = self.process(id).executor.take_woken() {
             let delay = self.task_delay(id, task);
-            self.enqueue(
-                delay,
-                SimEvent::Run {
-                    id,
-                    incarnation,
-                    task,
-                },
-            );
+            self.enqueue(delay, run(task));
         }
         self.schedule_timer(id);
         if self.random.chance(20) {
