@@ -93,13 +93,16 @@ struct SimFile {
     can_fail_to_read: bool,
 }
 
-struct SimLock(SimDisk, PathBuf);
+struct SimLock {
+    disk: SimDisk,
+    path: PathBuf,
+}
 
 impl DiskLock for SimLock {}
 
 impl Drop for SimLock {
     fn drop(&mut self) {
-        self.0.state().locks.remove(&self.1);
+        self.disk.state().locks.remove(&self.path);
     }
 }
 
@@ -107,11 +110,6 @@ impl SimDisk {
     /// Returns the paths of all files.
     pub fn paths(&self) -> Vec<PathBuf> {
         self.state().live.keys().cloned().collect()
-    }
-
-    /// Returns the total size of all files, in bytes.
-    pub fn used(&self) -> u64 {
-        self.state().used()
     }
 
     /// Modifies a file directly, bypassing fault injection.
@@ -122,23 +120,19 @@ impl SimDisk {
     pub fn change<T>(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>) -> T) -> T {
         let mut state = self.state();
         let id = *state.live.get(path).expect("file should exist");
-        let file = &mut state.files[id];
-        let changed = change(&mut file.bytes);
-        file.durable.clone_from(&file.bytes);
-        file.dirty.clear();
-        changed
+        state.files[id].change(change)
     }
 
     /// Returns an independent disk with a copy of the currently visible data.
     pub fn copy(&self) -> Self {
         let state = self.state();
-        let file = |file: &File| File {
-            bytes: file.bytes.clone(),
-            durable: file.bytes.clone(),
-            dirty: BTreeSet::new(),
-        };
+
         let copy = State {
-            files: state.files.iter().map(file).collect(),
+            files: state
+                .files
+                .iter()
+                .map(|file| File::synced(&file.bytes))
+                .collect(),
             live: state.live.clone(),
             durable: state.live.clone(),
             is_mounted: state.is_mounted,
@@ -185,11 +179,7 @@ impl SimDisk {
     fn insert(&self, path: &Path, bytes: &[u8]) {
         let mut state = self.state();
         let id = state.files.len();
-        state.files.push(File {
-            bytes: bytes.to_vec(),
-            durable: bytes.to_vec(),
-            dirty: BTreeSet::new(),
-        });
+        state.files.push(File::synced(bytes));
         state.live.insert(path.to_path_buf(), id);
         state.durable.insert(path.to_path_buf(), id);
     }
@@ -239,7 +229,7 @@ impl SimDisk {
         let mut state = self.state();
         state.begin_operation()?;
         let id = *state.live.get(path).expect("file should exist");
-        state.grow(id, bytes as usize)?;
+        state.check_space(id, bytes as usize)?;
         state.files[id].set_length(bytes as usize);
         Ok(())
     }
@@ -332,6 +322,23 @@ impl SimDisk {
 }
 
 impl File {
+    /// Creates a file whose content is durable.
+    fn synced(bytes: &[u8]) -> Self {
+        Self {
+            bytes: bytes.to_vec(),
+            durable: bytes.to_vec(),
+            dirty: BTreeSet::new(),
+        }
+    }
+
+    /// Modifies the content, and makes the result durable.
+    fn change<T>(&mut self, change: impl FnOnce(&mut Vec<u8>) -> T) -> T {
+        let result = change(&mut self.bytes);
+        self.durable.clone_from(&self.bytes);
+        self.dirty.clear();
+        result
+    }
+
     /// Simulates a power failure. Only a random subset of the dirty sectors reaches the disk, and
     /// any change to the file's length may be lost.
     fn tear(&mut self, random: &mut Random) {
@@ -354,10 +361,7 @@ impl File {
         let end = offset + bytes.len();
         let sectors = offset / SECTOR_BYTES..end.div_ceil(SECTOR_BYTES);
         let rewritten: Vec<usize> = self.dirty.range(sectors.clone()).copied().collect();
-        rewritten
-            .into_iter()
-            .filter(|sector| mix(seed + *sector as u64).is_multiple_of(2))
-            .for_each(|sector| self.write_back(sector));
+        self.write_back_some(rewritten, seed);
         if end > self.bytes.len() {
             self.bytes.resize(end, 0);
         }
@@ -376,18 +380,25 @@ impl File {
     }
 
     fn sync(&mut self) {
-        mem::take(&mut self.dirty)
-            .into_iter()
-            .for_each(|sector| self.write_back(sector));
+        for sector in mem::take(&mut self.dirty) {
+            self.write_back(sector);
+        }
         self.durable.resize(self.bytes.len(), 0);
     }
 
     /// Simulates a failed sync: all pages are marked clean, but only some are written.
     fn fail_to_sync(&mut self, seed: u64) {
-        mem::take(&mut self.dirty)
-            .into_iter()
-            .filter(|sector| mix(seed + *sector as u64).is_multiple_of(2))
-            .for_each(|sector| self.write_back(sector));
+        let dirty = mem::take(&mut self.dirty);
+        self.write_back_some(dirty, seed);
+    }
+
+    /// Writes back about half of these sectors, which `seed` selects.
+    fn write_back_some(&mut self, sectors: impl IntoIterator<Item = usize>, seed: u64) {
+        for sector in sectors {
+            if mix(seed + sector as u64).is_multiple_of(2) {
+                self.write_back(sector);
+            }
+        }
     }
 
     fn write_back(&mut self, sector: usize) {
@@ -450,7 +461,8 @@ impl State {
         lengths.sum::<usize>() as u64
     }
 
-    fn grow(&mut self, id: usize, length: usize) -> io::Result<()> {
+    /// Returns an error if the disk has no room to extend a file to `length`.
+    fn check_space(&mut self, id: usize, length: usize) -> io::Result<()> {
         let extra_bytes = length.saturating_sub(self.files[id].bytes.len()) as u64;
         if extra_bytes > 0
             && self
@@ -561,7 +573,10 @@ impl Disk for SimDisk {
         if !self.state().locks.insert(path.to_path_buf()) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        Ok(Box::new(SimLock(self.clone(), path.to_path_buf())))
+        Ok(Box::new(SimLock {
+            disk: self.clone(),
+            path: path.to_path_buf(),
+        }))
     }
 }
 
@@ -575,7 +590,7 @@ impl DiskFile for SimFile {
             // A failed write is partial.
             Err(_) => bytes.len() / 2,
         };
-        state.grow(self.id, offset + written)?;
+        state.check_space(self.id, offset + written)?;
         let seed = state.operations;
         state.files[self.id].write(&bytes[..written], offset, seed);
         outcome
@@ -612,7 +627,7 @@ impl DiskFile for SimFile {
     fn reserve(&self, bytes: u64) -> io::Result<()> {
         let mut state = self.disk.state();
         state.begin_operation()?;
-        state.grow(self.id, bytes as usize)?;
+        state.check_space(self.id, bytes as usize)?;
         let seed = state.operations;
         let file = &mut state.files[self.id];
         let length = file.bytes.len();
