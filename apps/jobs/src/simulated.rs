@@ -1,11 +1,11 @@
 //! Simulation test: all replicas must have the same jobs despite crashes and message loss.
 
-use littleraft_sim::{Chance, Simulation};
+use littleraft_sim::{Simulation, WorkloadRng};
 
 use crate::job::{Client, Schedule};
 use crate::machine::{Command, Machine};
 
-fn command(random: &mut Chance<'_>) -> Command {
+fn command(random: &mut WorkloadRng<'_>) -> Command {
     let client = Client {
         replica: 1,
         connection: random.below(3),

@@ -3,37 +3,37 @@
 
 use std::sync::Arc;
 
-use littleraft_sim::{Chance, SimDisk, Simulation};
+use littleraft_sim::{SimDisk, Simulation, WorkloadRng};
 
 use crate::files::ChunkStore;
 use crate::line::{Batch, Labels, Record, Time};
 use crate::logs::Retention;
 use crate::machine::{Command, Machine};
 
-fn push(chance: &mut Chance<'_>) -> Vec<u8> {
-    let app = ["mail", "web", "db"][chance.below(3) as usize];
+fn push(random: &mut WorkloadRng<'_>) -> Vec<u8> {
+    let app = ["mail", "web", "db"][random.below(3) as usize];
     let labels = Labels::from_iter([("app".to_owned(), app.to_owned())]);
     let mut lines = Vec::new();
-    for number in 0..chance.below(4) {
+    for number in 0..random.below(4) {
         lines.push(Record {
-            time: chance.below(50),
+            time: random.below(50),
             text: format!("line {number}"),
-            metadata: Labels::from_iter([("id".to_owned(), chance.below(9).to_string())]),
+            metadata: Labels::from_iter([("id".to_owned(), random.below(9).to_string())]),
         });
     }
-    let idempotency_key = [chance.below(200) as u8; 16];
-    let idempotency_key = (chance.below(2) == 0).then_some(idempotency_key);
+    let idempotency_key = [random.below(200) as u8; 16];
+    let idempotency_key = (random.below(2) == 0).then_some(idempotency_key);
     let streams = vec![(labels, lines)];
     // All timestamps are in 1970, so only the size limit removes lines. The low size limit also
     // keeps chunks small.
     let retention = Retention {
         age: u64::MAX / 2,
-        bytes: 2_000 + chance.below(2_000),
+        bytes: 2_000 + random.below(2_000),
     };
     Command::Push {
         batches: vec![Batch {
             idempotency_key,
-            deduplicate: chance.below(2) == 0,
+            deduplicate: random.below(2) == 0,
             streams,
         }],
         initial: retention.into(),

@@ -32,7 +32,7 @@ pub struct Histogram {
 impl Histogram {
     /// Creates the simulation that the command-line tool runs.
     pub fn simulation(options: &Options) -> Simulation<'static, Self> {
-        let mut simulation = Simulation::new(Self::default, |chance| vec![chance.below(200) as u8]);
+        let mut simulation = Simulation::new(Self::default, |random| vec![random.below(200) as u8]);
         simulation.options = options.clone();
         simulation
     }

@@ -53,4 +53,4 @@ pub use littleraft_testing::internal::disk::SimDisk;
 pub use report::{Report, Violation};
 pub use settings::Options;
 pub use simulation::runs::Simulation;
-pub use simulation::{Chance, Failed, Passed};
+pub use simulation::{Failed, Passed, WorkloadRng};

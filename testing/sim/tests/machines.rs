@@ -12,7 +12,7 @@ use littleraft::Context;
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, InMemory, LibraryState, LogId, RawStateMachine,
 };
-use littleraft_sim::{Chance, Failed, Histogram, Passed, SimDisk, Simulation};
+use littleraft_sim::{Failed, Histogram, Passed, SimDisk, Simulation, WorkloadRng};
 use littleraft_wal::Disk;
 
 /// A bug in a state machine.
@@ -77,14 +77,14 @@ impl RawStateMachine for BuggyMachine {
 
 fn simulate<M: RawStateMachine<Response: Debug>, C: Into<M::Command>>(
     make: impl Fn() -> M,
-    workload: impl FnMut(&mut Chance<'_>) -> C,
+    workload: impl FnMut(&mut WorkloadRng<'_>) -> C,
     seeds: RangeInclusive<u64>,
 ) -> Result<Passed, Failed> {
     Simulation::new(make, workload).run_all(seeds)
 }
 
-fn bytes(chance: &mut Chance<'_>) -> Vec<u8> {
-    vec![chance.below(200) as u8]
+fn bytes(random: &mut WorkloadRng<'_>) -> Vec<u8> {
+    vec![random.below(200) as u8]
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn each_bug_is_detected_and_diagnosed() {
 /// A UTF-8 command is shown as text.
 #[test]
 fn failure_shows_the_diverging_command() {
-    let command = |_: &mut Chance<'_>| "pay 5 to Zoë";
+    let command = |_: &mut WorkloadRng<'_>| "pay 5 to Zoë";
     let failed = simulate(|| BuggyMachine::new(Bug::Clock), command, 1..=200);
     let text = failed.expect_err("simulation should fail").to_string();
     assert!(

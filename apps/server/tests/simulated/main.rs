@@ -34,7 +34,7 @@ use littleraft_server::serve::lessor::Lessor;
 use littleraft_server::store::{
     AuthRejection, PendingResponse, Reader, Rejection, Store, StoreView, encode,
 };
-use littleraft_sim::{Chance, LeaderTasks, Passed, SimDisk, Simulation};
+use littleraft_sim::{LeaderTasks, Passed, SimDisk, Simulation, WorkloadRng};
 use littleraft_wal::{Disk, DiskFile};
 use prost::Message;
 
@@ -307,7 +307,7 @@ fn run(seed: u64) -> Passed {
             lessor: None,
         })
     };
-    let command = |chance: &mut Chance<'_>| commands::command(chance, &known.last());
+    let command = |random: &mut WorkloadRng<'_>| commands::command(random, &known.last());
     let mut simulation = Simulation::durable(open, command).with_leader_tasks(leases);
     let passed = simulation.run_all(seed..=seed);
     let mut passed = passed.unwrap_or_else(|failed| panic!("{failed}"));

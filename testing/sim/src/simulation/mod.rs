@@ -14,9 +14,9 @@ use crate::settings::Options;
 
 /// The random number generator for a workload. It produces the same sequence in every run of a
 /// seed.
-pub struct Chance<'a>(&'a mut Random);
+pub struct WorkloadRng<'a>(&'a mut Random);
 
-impl Chance<'_> {
+impl WorkloadRng<'_> {
     /// Returns a number below `bound`, or zero if `bound` is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.0.below(bound)

@@ -11,7 +11,7 @@ use littleraft_testing::internal::disk::SimDisk;
 use littleraft_testing::internal::random::Random;
 
 use super::coverage_points::coverage;
-use super::{Chance, Failed, Passed, repeat};
+use super::{Failed, Passed, WorkloadRng, repeat};
 use crate::clock::MILLI;
 use crate::fault::Fault;
 use crate::host::leader_tasks::{LeaderTasks, TaskFactory};
@@ -28,7 +28,7 @@ use crate::{disk_faults, scenarios};
 /// ```
 /// use littleraft_sim::{Histogram, Simulation};
 ///
-/// let mut simulation = Simulation::new(Histogram::default, |chance| vec![chance.below(10) as u8]);
+/// let mut simulation = Simulation::new(Histogram::default, |random| vec![random.below(10) as u8]);
 /// simulation.options.faults = "kill,loss".parse().unwrap();
 /// simulation.options.fault_ms = 2_000;
 /// assert!(simulation.run(7).violation.is_none());
@@ -46,7 +46,7 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     /// generates commands.
     pub fn new<C: Into<M::Command>>(
         make: impl Fn() -> M + 'a,
-        workload: impl FnMut(&mut Chance<'_>) -> C + 'a,
+        workload: impl FnMut(&mut WorkloadRng<'_>) -> C + 'a,
     ) -> Self {
         Self::durable(move |_| Ok(make()), workload)
     }
@@ -56,13 +56,14 @@ impl<'a, M: RawStateMachine<Response: Debug>> Simulation<'a, M> {
     /// to the same power failures and I/O errors as the log.
     pub fn durable<C: Into<M::Command>>(
         make: impl Fn(&SimDisk) -> io::Result<M> + 'a,
-        mut workload: impl FnMut(&mut Chance<'_>) -> C + 'a,
+        mut workload: impl FnMut(&mut WorkloadRng<'_>) -> C + 'a,
     ) -> Self {
         Self {
             options: Options::default(),
             make: Box::new(make),
             workload: Box::new(move |random| {
-                let encoded = (M::COMMAND_ENCODING.encode)(&workload(&mut Chance(random)).into());
+                let encoded =
+                    (M::COMMAND_ENCODING.encode)(&workload(&mut WorkloadRng(random)).into());
                 encoded.expect("command should be encodable").into()
             }),
             leader_tasks: None,
