@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use littleraft_test_support::eventually_async;
 use prost::Message;
 use serde_json::{Value, json};
 
@@ -172,8 +173,15 @@ async fn default_batch_of_a_collector_is_accepted() {
     let client = Client::new();
     let now = client.service.time();
     let resource = [attribute("process.command_line", &incompressible(2_200))];
-    let records = Vec::from_iter((0..8_192).map(|ago| record(now - ago, "sent")));
-    let response = export(&client, JSON, "identity", &request(&resource, &records)).await;
+    let records: Vec<_> = (0..8_192).map(|ago| record(now - ago, "sent")).collect();
+    let body = request(&resource, &records);
+    // On a busy host, a command of this size can stall the replica until the request fails with
+    // 503. A collector then retries, and the lines must still be stored only once.
+    let attempt = async || match export(&client, JSON, "identity", &body).await {
+        (StatusCode::SERVICE_UNAVAILABLE, reason) => Err(reason),
+        response => Ok(response),
+    };
+    let response = eventually_async(attempt).await;
     assert_eq!(response, (StatusCode::OK, "{}".to_owned()));
     assert_eq!(client.service.local_logs().await.unwrap().size().0, 8_192);
 }
