@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use thiserror::Error;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The total size of all in-flight messages.
+/// The maximum total size of all in-flight messages.
 pub const BUDGET_BYTES: usize = 256 << 20;
 /// The number of bytes per message that do not count against the memory budget, so that small
 /// messages still succeed when large messages have exhausted the budget.
@@ -18,7 +18,8 @@ pub struct MemoryBudget(Arc<Semaphore>);
 /// One message's share of the budget, which is released on drop.
 #[derive(Debug)]
 pub struct MemoryPermit {
-    semaphore: Arc<Semaphore>,
+    permit: OwnedSemaphorePermit,
+    /// The size of the message, including the free bytes.
     bytes: usize,
 }
 
@@ -35,11 +36,10 @@ impl MemoryBudget {
 
     /// Returns an empty permit for a new message.
     pub fn permit(&self) -> MemoryPermit {
-        let semaphore = Arc::clone(&self.0);
-        MemoryPermit {
-            semaphore,
-            bytes: 0,
-        }
+        let permit = Arc::clone(&self.0)
+            .try_acquire_many_owned(0)
+            .expect("semaphore should stay open");
+        MemoryPermit { permit, bytes: 0 }
     }
 }
 
@@ -50,24 +50,13 @@ impl MemoryPermit {
     /// # Errors
     /// Returns an error if the budget is exhausted.
     pub fn grow(&mut self, bytes: usize) -> Result<(), BudgetExhausted> {
-        let needed = counted(self.bytes + bytes) - counted(self.bytes);
-        let needed = needed.try_into().map_err(|_| BudgetExhausted)?;
-        let permits = self
-            .semaphore
-            .try_acquire_many(needed)
+        let needed = (self.bytes + bytes).saturating_sub(FREE_BYTES) - self.permit.num_permits();
+        let needed = u32::try_from(needed).map_err(|_| BudgetExhausted)?;
+        let additional = Arc::clone(self.permit.semaphore())
+            .try_acquire_many_owned(needed)
             .map_err(|_| BudgetExhausted)?;
-        permits.forget();
+        self.permit.merge(additional);
         self.bytes += bytes;
         Ok(())
     }
-}
-
-impl Drop for MemoryPermit {
-    fn drop(&mut self) {
-        self.semaphore.add_permits(counted(self.bytes));
-    }
-}
-
-fn counted(bytes: usize) -> usize {
-    bytes.saturating_sub(FREE_BYTES)
 }
