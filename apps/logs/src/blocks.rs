@@ -103,9 +103,11 @@ impl ChunkFile {
     /// Returns an error if it cannot be opened or has an unexpected length. The message includes
     /// the path.
     pub fn open(self: &Arc<Self>) -> io::Result<OpenFile> {
-        let opened = self.disk.open(&self.path);
-        let opened = opened.and_then(|file| Ok((file.length()?, file)));
-        let (length, file) = opened.map_err(|error| self.read_error(&error))?;
+        let file = self
+            .disk
+            .open(&self.path)
+            .map_err(|error| self.read_error(&error))?;
+        let length = file.length().map_err(|error| self.read_error(&error))?;
         if length.div_ceil(BLOCK_BYTES as u64) != self.checksums.len() as u64 {
             return Err(corruption_error(&self.path));
         }
@@ -150,8 +152,9 @@ impl OpenFile {
         let start = range.start / block * block;
         let end = range.end.next_multiple_of(block).min(self.length);
         let mut bytes = vec![0; (end - start) as usize];
-        let read = self.file.read_at(&mut bytes, start);
-        read.map_err(|error| self.chunk.read_error(&error))?;
+        self.file
+            .read_at(&mut bytes, start)
+            .map_err(|error| self.chunk.read_error(&error))?;
         let checksums = &self.chunk.checksums[(start / block) as usize..];
         let mut blocks = bytes.chunks(BLOCK_BYTES).zip(checksums);
         if blocks.all(|(block, checksum)| crc32c::crc32c(block) == *checksum) {

@@ -15,8 +15,10 @@ use crate::parquet::{self, Row, RowRange, Times};
 /// An immutable set of lines from several streams.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Chunk {
-    /// The earliest and the latest timestamp.
-    pub times: (Time, Time),
+    /// The earliest timestamp.
+    pub first_time: Time,
+    /// The latest timestamp.
+    pub last_time: Time,
     /// The number of lines.
     pub lines: u64,
     /// The in-memory size of the lines.
@@ -54,19 +56,23 @@ impl Chunk {
     /// Returns `true` if no line has a metadata name that matches `predicate`, and `false` if a
     /// line may have such a name.
     pub fn has_no_metadata(&self, predicate: impl Fn(&str) -> bool) -> bool {
-        let names = self.metadata.as_ref();
-        names.is_some_and(|names| !names.iter().any(|name| predicate(name)))
+        self.metadata
+            .as_ref()
+            .is_some_and(|names| !names.iter().any(|name| predicate(name)))
     }
 
     /// Returns the row range of each wanted stream.
     pub fn row_ranges(&self, wanted: &BTreeMap<u32, Arc<Labels>>) -> Vec<RowRange> {
-        let mut end = 0;
-        let range = |(stream, lines): &(u32, u32)| {
-            let start = end;
-            end += *lines as usize;
-            Some((start..end, Arc::clone(wanted.get(stream)?)))
-        };
-        self.streams.iter().filter_map(range).collect()
+        let mut ranges = Vec::new();
+        let mut start = 0;
+        for (stream, lines) in self.streams.iter() {
+            let end = start + *lines as usize;
+            if let Some(labels) = wanted.get(stream) {
+                ranges.push((start..end, Arc::clone(labels)));
+            }
+            start = end;
+        }
+        ranges
     }
 
     /// Returns the lines of the wanted streams in a time range.
@@ -100,10 +106,9 @@ impl Chunk {
     /// Returns the chunk's earliest timestamp once for each line of the wanted streams, without
     /// reading the file.
     pub fn first_times(&self, wanted: &BTreeMap<u32, Arc<Labels>>) -> Vec<Times> {
-        let row_ranges = self.row_ranges(wanted).into_iter();
-        let first = |range: Range<usize>| vec![self.times.0; range.len()];
-        row_ranges
-            .map(|(range, labels)| (labels, first(range)))
+        self.row_ranges(wanted)
+            .into_iter()
+            .map(|(range, labels)| (labels, vec![self.first_time; range.len()]))
             .collect()
     }
 
@@ -123,8 +128,8 @@ impl Chunk {
                     let all = rows[range].iter().map(|(_, line)| line.record.time);
                     all.filter(|time| times.contains(time)).collect()
                 };
-                let row_ranges = row_ranges.into_iter();
                 Ok(row_ranges
+                    .into_iter()
                     .map(|(range, labels)| (labels, times_at(range)))
                     .collect())
             }

@@ -12,13 +12,19 @@ use crate::logs::SelectError;
 
 /// An error response with a status and a message.
 #[derive(Debug, Error)]
-#[error("{1}")]
-pub struct HttpError(StatusCode, String);
+#[error("{message}")]
+pub struct HttpError {
+    status: StatusCode,
+    message: String,
+}
 
 impl HttpError {
     /// Creates an error response with the given status.
     pub fn new(status: StatusCode, reason: impl Display) -> Self {
-        Self(status, reason.to_string())
+        Self {
+            status,
+            message: reason.to_string(),
+        }
     }
 
     /// Creates a 400 response for an invalid request.
@@ -63,6 +69,6 @@ impl From<EvalError> for HttpError {
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
-        (self.0, self.1 + "\n").into_response()
+        (self.status, self.message + "\n").into_response()
     }
 }

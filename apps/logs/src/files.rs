@@ -93,7 +93,7 @@ impl ChunkStore {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(error),
         };
-        files.clean()?;
+        files.remove_orphans()?;
         Ok((files, state))
     }
 
@@ -131,7 +131,7 @@ impl ChunkStore {
     }
 
     /// Removes files left behind by a crash, and checks that all chunk files exist.
-    fn clean(&self) -> io::Result<()> {
+    fn remove_orphans(&self) -> io::Result<()> {
         let names = self.disk.list(&self.dir)?;
         let mut orphans: BTreeSet<_> = names.iter().map(|name| self.dir.join(name)).collect();
         for name in [STATE, LOCK] {
@@ -172,10 +172,13 @@ impl ChunkStore {
 
     fn create(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let file = self.disk.create(path)?;
-        let written = file.write_at(bytes, 0).and_then(|()| file.sync_data());
-        // A partially written file only wastes space. If it cannot be removed now, it is removed at
-        // the next startup.
-        written.inspect_err(|_| drop(self.disk.remove(path)))
+        let result = file.write_at(bytes, 0).and_then(|()| file.sync_data());
+        if result.is_err() {
+            // A partially written file only wastes space. If it cannot be removed now, it is
+            // removed at the next startup.
+            let _ = self.disk.remove(path);
+        }
+        result
     }
 
     /// Starts a new generation before a snapshot is restored. Returns the files of the old state,
@@ -210,10 +213,9 @@ impl ChunkStore {
         self.disk.sync_dir(&self.dir)?;
         self.disk.rename(&new, &self.dir.join(STATE))?;
         self.disk.sync_dir(&self.dir)?;
-        let removed = self
-            .chunks
-            .extract_if(.., |number, _| !logs.has_chunk(*number));
-        removed.for_each(|(_, file)| file.remove());
+        for (_, file) in self.chunks.extract_if(.., |number, _| !is_needed(number)) {
+            file.remove();
+        }
         self.unsaved = 0;
         Ok(())
     }

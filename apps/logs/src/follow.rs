@@ -45,8 +45,12 @@ pub async fn follow(
     let url = format!("ws://{address}/loki/api/v1/tail?limit={limit}&query={query}");
     let mut request = url.into_client_request()?;
     let headers = request.headers_mut();
-    headers.extend(authorization.map(|authorization| (AUTHORIZATION, authorization)));
-    headers.extend(tenant.map(|id| (tenant::HEADER, id)));
+    if let Some(authorization) = authorization {
+        headers.append(AUTHORIZATION, authorization);
+    }
+    if let Some(id) = tenant {
+        headers.append(tenant::HEADER, id);
+    }
     let mut socket = match client_async(request, connector.connect(address).await?).await {
         Err(WebSocketError::Http(response)) => {
             let reason = response.into_body().unwrap_or_default();
@@ -94,8 +98,10 @@ fn print(time: Time, labels: &Labels, text: &str) {
     let level = labels.get(DETECTED_LEVEL).unwrap_or_default();
     let labels = labels.filter(|name| name != DETECTED_LEVEL);
     if !stdout().is_terminal() {
-        return println!("{time} {labels} {text}");
+        println!("{time} {labels} {text}");
+        return;
     }
+    // The ANSI codes for red, yellow, gray and the default color.
     let color = match level {
         "emerg" | "alert" | "critical" | "error" | "fatal" => 31,
         "warn" => 33,

@@ -43,7 +43,7 @@ async fn isolated_replica_fails_all_waiting_clients() {
     let (client, mut socket) = setup.expect("tail should open");
     let body = line("shop", client.service.time(), "x");
     // Most of these queries wait for a reader thread.
-    let queries = [(); 30].map(|()| {
+    let queries = (0..30).map(|_| {
         let request = Request::get("/loki/api/v1/labels").body(Body::empty());
         client.send_request(request.unwrap())
     });

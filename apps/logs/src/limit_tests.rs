@@ -220,7 +220,9 @@ async fn no_part_of_a_compressed_body_is_dropped() {
 #[tokio::test]
 async fn query_size_is_limited() {
     let client = Client::new();
-    let pods = Vec::from_iter((0..2_000).map(|pod| format!("{pod}-shop-backend-{pod}")));
+    let pods: Vec<_> = (0..2_000)
+        .map(|pod| format!("{pod}-shop-backend-{pod}"))
+        .collect();
     for (form, status) in [
         (format!("query={{{}a=``}}", "a=~`a`,".repeat(32)), 200),
         (format!("query={{{}a=``}}", "a=~`a`,".repeat(33)), 400),

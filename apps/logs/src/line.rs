@@ -10,6 +10,9 @@ use sha2::{Digest, Sha256};
 /// Nanoseconds since the Unix epoch.
 pub type Time = u64;
 
+/// A second in nanoseconds.
+pub const SECOND: Time = 1_000_000_000;
+
 /// The latest time that can be queried, which is in the year 2262. Adding two times up to this
 /// limit does not overflow.
 pub const TIME_MAX: Time = i64::MAX as Time;
@@ -46,7 +49,7 @@ impl From<BTreeMap<String, String>> for Labels {
 /// If a name occurs twice, the last value wins.
 impl FromIterator<(String, String)> for Labels {
     fn from_iter<I: IntoIterator<Item = (String, String)>>(labels: I) -> Self {
-        BTreeMap::from_iter(labels).into()
+        labels.into_iter().collect::<BTreeMap<_, _>>().into()
     }
 }
 
@@ -67,8 +70,12 @@ impl fmt::Display for Labels {
 impl Labels {
     /// Returns the value of a label.
     pub fn get(&self, name: &str) -> Option<&str> {
-        let index = self.0.binary_search_by(|(key, _)| key.as_str().cmp(name));
-        index.ok().map(|index| self.0[index].1.as_str())
+        let index = self
+            .0
+            .binary_search_by(|(key, _)| key.as_str().cmp(name))
+            .ok()?;
+        let (_, value) = &self.0[index];
+        Some(value)
     }
 
     /// Iterates over the labels, sorted by name.

@@ -93,6 +93,7 @@ pub struct Machine {
     /// Whether a command has removed lines without adding any. The disk space of removed lines is
     /// freed only when the state is saved.
     has_shrunk: bool,
+    /// The last applied entry and the library's state at the time of the last save.
     saved: (LogId, LibraryState),
     /// The files of the previous state. They are kept after a snapshot is restored, until the
     /// restored state has been saved.
@@ -229,18 +230,20 @@ impl RawStateMachine for Machine {
     }
 
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()> {
-        let mut logs: Logs = postcard::from_bytes(&read(snapshot)?).map_err(io::Error::other)?;
+        let mut logs: Logs =
+            postcard::from_bytes(&read_frame(snapshot)?).map_err(io::Error::other)?;
         let old = self.files.start_generation();
         self.replaced.get_or_insert_default().extend(old);
-        logs.set_contents(|number, _| self.files.write(number, &read(snapshot)?))
+        let result =
+            logs.set_contents(|number, _| self.files.write(number, &read_frame(snapshot)?));
+        if let Err(error) = result {
             // Remove the files of a failed attempt, because they occupy disk space that the next
             // attempt needs.
-            .inspect_err(|_| {
-                self.files
-                    .start_generation()
-                    .iter()
-                    .for_each(|file| file.remove())
-            })?;
+            for file in self.files.start_generation() {
+                file.remove();
+            }
+            return Err(error);
+        }
         self.local.policy.send_replace(logs.policy);
         self.logs = logs;
         Ok(())
@@ -267,7 +270,8 @@ impl DurableStateMachine for Machine {
                 }
             })?;
         }
-        let is_due = upto.index >= self.saved.0.index + SAVE_EVERY
+        let (last_saved, _) = &self.saved;
+        let is_due = upto.index >= last_saved.index + SAVE_EVERY
             || self.files.unsaved() >= SAVE_EVERY_CHUNKS
             || self.has_shrunk
             || self.replaced.is_some();
@@ -278,8 +282,9 @@ impl DurableStateMachine for Machine {
         self.files.save(position, &library.0, &self.logs)?;
         self.saved = (upto, library.clone());
         self.has_shrunk = false;
-        let replaced = self.replaced.take().into_iter().flatten();
-        replaced.for_each(|file| file.remove());
+        for file in self.replaced.take().unwrap_or_default() {
+            file.remove();
+        }
         Ok(())
     }
 
@@ -287,7 +292,7 @@ impl DurableStateMachine for Machine {
         self.saved.clone()
     }
 
-    /// The first command that changes anything sets the policy.
+    /// A state without a policy is empty, because every command that stores lines also sets one.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.logs.policy.is_none())
     }
@@ -300,19 +305,21 @@ pub struct View(Logs);
 impl Snapshot for View {
     fn write_to(&mut self, out: &mut dyn Write) -> io::Result<()> {
         let logs = postcard::to_stdvec(&self.0).map_err(io::Error::other)?;
-        write(out, &logs)?;
+        write_frame(out, &logs)?;
         self.0
             .chunks()
-            .try_for_each(|chunk| write(out, &chunk.to_bytes()?))
+            .try_for_each(|chunk| write_frame(out, &chunk.to_bytes()?))
     }
 }
 
-fn write(out: &mut dyn Write, bytes: &[u8]) -> io::Result<()> {
+/// Writes `bytes` with a length prefix.
+fn write_frame(out: &mut dyn Write, bytes: &[u8]) -> io::Result<()> {
     out.write_all(&(bytes.len() as u64).to_le_bytes())?;
     out.write_all(bytes)
 }
 
-fn read(from: &mut dyn Read) -> io::Result<Vec<u8>> {
+/// Reads the output of [`write_frame`].
+fn read_frame(from: &mut dyn Read) -> io::Result<Vec<u8>> {
     let mut length = [0; 8];
     from.read_exact(&mut length)?;
     let length = u64::from_le_bytes(length);

@@ -186,7 +186,7 @@ async fn run(options: Options) -> Result<(), Box<dyn Error>> {
             key,
         } => {
             let users = user_file.map(|path| Users::read(&path)).transpose()?;
-            let authorization = users.map(|users| users.authorization()).transpose()?;
+            let authorization = users.map(|users| users.authorization());
             let connector = Connector::new(cacert, cert.zip(key));
             follow::follow(&connector, &address, &query, limit, authorization, tenant).await?;
         }

@@ -11,12 +11,11 @@ use chrono::DateTime;
 use crate::body;
 use crate::compute::EvalTimes;
 use crate::error::HttpError;
-use crate::line::{Labels, TIME_MAX, Time};
+use crate::line::{Labels, SECOND, TIME_MAX, Time};
 use crate::logql::{Expr, Query, duration};
 use crate::service::Service;
 use crate::unsupported::check_parameter;
 
-const SECOND: Time = 1_000_000_000;
 /// The maximum number of lines in a response.
 const LIMIT_MAX: usize = 100_000;
 /// The maximum size of a form in bytes. URLs have the same limit.
@@ -52,7 +51,7 @@ impl FromRequest<Arc<Service>> for Params {
         for (name, value) in &params.0 {
             check_parameter(name, value)?;
         }
-        if params.regexes() > REGEXES_MAX {
+        if params.count_regexes() > REGEXES_MAX {
             let reason = format!("too many regular expressions (limit: {REGEXES_MAX})");
             return Err(HttpError::bad_request(reason));
         }
@@ -67,22 +66,23 @@ impl Params {
     }
 
     /// Counts the regex operators in all parameters, including those inside quoted strings.
-    fn regexes(&self) -> usize {
+    fn count_regexes(&self) -> usize {
         let count = |text: &str| ["=~", "!~", "|~"].map(|operator| text.matches(operator).count());
         self.0.iter().flat_map(|(_, value)| count(value)).sum()
     }
 
     /// Returns the first non-empty value of a parameter.
     fn get(&self, name: &str) -> Option<&str> {
-        let mut all = self.0.iter();
-        let found = all.find(|(key, value)| key == name && !value.is_empty());
-        found.map(|(_, value)| value.as_str())
+        self.0
+            .iter()
+            .find(|(key, value)| key == name && !value.is_empty())
+            .map(|(_, value)| value.as_str())
     }
 
     /// Returns the unparsed query.
     pub fn text(&self) -> Result<&str, HttpError> {
-        let query = self.get("query");
-        query.ok_or_else(|| HttpError::bad_request("the parameter \"query\" is missing"))
+        self.get("query")
+            .ok_or_else(|| HttpError::bad_request("the parameter \"query\" is missing"))
     }
 
     /// Parses the query as a log query.
@@ -99,12 +99,13 @@ impl Params {
     /// there is no query.
     pub fn streams(&self) -> Result<impl Fn(&Labels) -> bool + use<>, HttpError> {
         let is_query = |name: &str| ["query", "match[]", "match"].contains(&name);
-        let queries = self.0.iter();
-        let queries = queries.filter(|(name, value)| is_query(name) && !value.is_empty());
-        let queries: Result<Vec<_>, _> = queries
+        let queries = self
+            .0
+            .iter()
+            .filter(|(name, value)| is_query(name) && !value.is_empty())
             .map(|(_, text)| Query::parse_selector(text))
-            .collect();
-        let queries = queries.map_err(HttpError::bad_request)?;
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(HttpError::bad_request)?;
         Ok(move |labels: &Labels| {
             queries.is_empty() || queries.iter().any(|query| query.selects(labels))
         })
@@ -118,7 +119,8 @@ impl Params {
             HttpError::bad_request("invalid since; expected a duration such as 1h")
         })?;
         // As in Loki, an end in the future does not move the default start.
-        let start = (self.get("start")).map_or(Ok(end.min(now).saturating_sub(since)), time)?;
+        let default_start = end.min(now).saturating_sub(since);
+        let start = self.get("start").map_or(Ok(default_start), time)?;
         Ok(start..end)
     }
 
@@ -139,22 +141,21 @@ impl Params {
     /// Returns the evaluation times of a range query. The default step yields about 250 points.
     pub fn eval_times(&self, now: Time) -> Result<EvalTimes, HttpError> {
         let Range { start, end } = self.times(now)?;
-        let default = (end.saturating_sub(start) / 250).max(SECOND);
-        let step = self.get("step").map(|step| {
-            let step = seconds(step).or_else(|| duration(step));
-            step.ok_or_else(|| {
+        let step = match self.get("step") {
+            Some(text) => seconds(text).or_else(|| duration(text)).ok_or_else(|| {
                 HttpError::bad_request("invalid step; expected a duration such as 60 or 1m")
-            })
-        });
-        let step = step.unwrap_or(Ok(default))?;
+            })?,
+            None => (end.saturating_sub(start) / 250).max(SECOND),
+        };
         EvalTimes::range(step, start, end).map_err(HttpError::bad_request)
     }
 
     /// Returns the maximum number of lines to return.
     pub fn limit(&self) -> Result<usize, HttpError> {
-        let limit = self.get("limit").map_or(Ok(100), usize::from_str);
-        let limit =
-            limit.map_err(|error| HttpError::bad_request(format!("invalid limit: {error}")))?;
+        let limit = self
+            .get("limit")
+            .map_or(Ok(100), usize::from_str)
+            .map_err(|error| HttpError::bad_request(format!("invalid limit: {error}")))?;
         if limit > LIMIT_MAX {
             return Err(HttpError::bad_request(format!(
                 "max entries limit per query exceeded ({limit} > {LIMIT_MAX}); page through the \

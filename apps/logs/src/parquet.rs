@@ -77,8 +77,10 @@ pub fn write(rows: &[Row]) -> Result<Vec<u8>> {
     column::<Int64Type>(out, rows, |(_, line)| line.record.time as i64)?;
     column::<Int64Type>(out, rows, |(_, line)| line.number as i64)?;
     column::<ByteArrayType>(out, rows, |(stream, line)| {
-        let labels = labels.entry(*stream);
-        labels.or_insert_with(|| json(&line.labels)).clone()
+        labels
+            .entry(*stream)
+            .or_insert_with(|| json(&line.labels))
+            .clone()
     })?;
     column::<ByteArrayType>(out, rows, |(_, line)| json(&line.record.metadata))?;
     column::<ByteArrayType>(out, rows, |(_, line)| line.record.text.as_str().into())?;
@@ -96,8 +98,9 @@ fn column<T: DataType>(
     rows: &[Row],
     value: impl FnMut(&Row) -> T::T,
 ) -> Result<()> {
-    let column = group.next_column()?;
-    let mut column = column.expect("schema should have this column");
+    let mut column = group
+        .next_column()?
+        .expect("schema should have this column");
     let values: Vec<_> = rows.iter().map(value).collect();
     column.typed::<T>().write_batch(&values, None, None)?;
     column.close()
@@ -123,8 +126,9 @@ pub fn read(
     let numbers = values::<Int64Type>(group, NUMBER, &ranges)?;
     let metadata = values::<ByteArrayType>(group, METADATA, &ranges)?;
     let texts = values::<ByteArrayType>(group, TEXT, &ranges)?;
-    let labels = ranges.iter();
-    let labels = labels.flat_map(|(range, labels)| range.clone().map(move |_| labels));
+    let labels = ranges
+        .iter()
+        .flat_map(|(range, labels)| range.clone().map(move |_| labels));
     let line = |(index, labels): (usize, &Arc<Labels>)| {
         let metadata = serde_json::from_slice(metadata[index].data());
         let record = Record {
@@ -153,8 +157,8 @@ pub fn read_times(
     let file = SerializedFileReader::new(file)?;
     let (ranges, timestamps) = narrow_to_times(&*file.get_row_group(0)?, times, ranges)?;
     let mut timestamps = timestamps.into_iter();
-    let ranges = ranges.into_iter();
     Ok(ranges
+        .into_iter()
         .map(|(range, labels)| (labels, timestamps.by_ref().take(range.len()).collect()))
         .collect())
 }
@@ -202,11 +206,8 @@ fn values<T: DataType>(
         }
         let end = values.len() + range.len();
         while values.len() < end {
-            if column
-                .read_records(end - values.len(), None, None, &mut values)?
-                .0
-                == 0
-            {
+            let (records, ..) = column.read_records(end - values.len(), None, None, &mut values)?;
+            if records == 0 {
                 return Err(too_short());
             }
         }
@@ -264,8 +265,8 @@ mod tests {
             (0..5, vec![(0, count)], vec![]),
             (all, vec![], vec![]),
         ] {
-            let ranges = ranges.into_iter();
             let ranges: Vec<_> = ranges
+                .into_iter()
                 .map(|(first, end)| (first..end, Arc::default()))
                 .collect();
             let expected: Vec<_> = expected.into_iter().map(line).collect();

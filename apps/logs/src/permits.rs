@@ -15,7 +15,8 @@ pub struct Permits {
     tenants: Mutex<BTreeMap<String, Weak<Semaphore>>>,
 }
 
-/// The permits of each tenant of a request, and the shared one. They are released on drop.
+/// One permit from the semaphore of each tenant of a request, and one from the shared semaphore.
+/// They are released on drop.
 pub type Permit = Vec<OwnedSemaphorePermit>;
 
 impl Permits {
@@ -44,8 +45,8 @@ impl Permits {
 
     /// Returns a permit if one is available now.
     pub fn try_acquire(&self, tenants: &Tenants) -> Option<Permit> {
-        let semaphores = self.semaphores(tenants).into_iter();
-        semaphores
+        self.semaphores(tenants)
+            .into_iter()
             .map(|semaphore| semaphore.try_acquire_owned().ok())
             .collect()
     }
@@ -56,8 +57,9 @@ impl Permits {
         by_tenant.retain(|_, semaphore| semaphore.strong_count() > 0);
         let of_tenant = |id: &str| {
             let entry = by_tenant.entry(id.to_owned()).or_default();
-            let semaphore =
-                (entry.upgrade()).unwrap_or_else(|| Semaphore::new(self.per_tenant).into());
+            let semaphore = entry
+                .upgrade()
+                .unwrap_or_else(|| Semaphore::new(self.per_tenant).into());
             *entry = Arc::downgrade(&semaphore);
             semaphore
         };

@@ -64,16 +64,18 @@ impl PolicyOptions {
 
 /// Returns the route that serves the subcommand on the admin endpoint.
 pub fn routes(replica: WeakReplica<Machine>) -> Router {
-    let routes = Router::new().route("/policy", post(change));
-    routes.with_state(replica)
+    Router::new()
+        .route("/policy", post(change))
+        .with_state(replica)
 }
 
 async fn change(
     State(replica): State<WeakReplica<Machine>>,
     Json(change): Json<PolicyChange>,
 ) -> Result<Json<Policy>, ApiError> {
-    let replica = replica.upgrade();
-    let replica = replica.ok_or_else(|| ApiError::unavailable("the replica is not running"))?;
+    let replica = replica
+        .upgrade()
+        .ok_or_else(|| ApiError::unavailable("the replica is not running"))?;
     let command = Command::SetPolicy(change).to_bytes().into();
     let committed = replica.propose_with(command, propose_options()).await?;
     Ok(Json(committed.response.policy))

@@ -85,8 +85,10 @@ const SERVICE_LABELS: [&str; 14] = [
 
 /// Drops empty labels and adds `service_name`, as Loki does. A stream without labels stays invalid.
 fn stream_labels(labels: impl IntoIterator<Item = (String, String)>) -> Labels {
-    let labels = labels.into_iter().filter(|(_, value)| !value.is_empty());
-    let mut labels = BTreeMap::from_iter(labels);
+    let mut labels: BTreeMap<_, _> = labels
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .collect();
     if !labels.is_empty() {
         let service = SERVICE_LABELS.iter().find_map(|name| labels.get(*name));
         let service = service.map_or("unknown_service", String::as_str).to_owned();
@@ -195,10 +197,10 @@ fn from_protobuf(body: &[u8]) -> Result<Streams, HttpError> {
         );
         let line = |entry: EntryAdapter| {
             let time = entry.timestamp.unwrap_or_default();
-            let seconds = time.seconds.saturating_mul(1_000_000_000);
+            let nanos = time.seconds.saturating_mul(1_000_000_000);
             let pairs = entry.structured_metadata.into_iter();
             Record {
-                time: seconds.saturating_add(time.nanos.into()).max(0) as Time,
+                time: nanos.saturating_add(time.nanos.into()).max(0) as Time,
                 text: lossy(entry.line),
                 metadata: labels
                     .metadata(pairs.map(|label| (lossy(label.name), lossy(label.value)))),

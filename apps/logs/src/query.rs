@@ -184,7 +184,7 @@ fn requested_streams(
     Ok(logs.stream_sizes(params.times_or_all(now)?, params.streams()?, is_canceled)?)
 }
 
-async fn from_labels(
+async fn respond_with_labels(
     service: &Service,
     tenants: Tenants,
     params: Params,
@@ -207,10 +207,14 @@ pub async fn labels(
     params: Params,
 ) -> HttpResult {
     let names = |all: Vec<&Labels>, permit| {
-        let names = all.iter().flat_map(|labels| labels.iter());
-        success(BTreeSet::from_iter(names.map(|(name, _)| name)), permit)
+        let names: BTreeSet<_> = all
+            .iter()
+            .flat_map(|labels| labels.iter())
+            .map(|(name, _)| name)
+            .collect();
+        success(names, permit)
     };
-    from_labels(&service, tenants, params, names).await
+    respond_with_labels(&service, tenants, params, names).await
 }
 
 /// Returns the values of a label.
@@ -221,10 +225,10 @@ pub async fn values(
     params: Params,
 ) -> HttpResult {
     let values = move |all: Vec<&Labels>, permit| {
-        let values = all.iter().filter_map(|labels| labels.get(&name));
-        success(BTreeSet::from_iter(values), permit)
+        let values: BTreeSet<_> = all.iter().filter_map(|labels| labels.get(&name)).collect();
+        success(values, permit)
     };
-    from_labels(&service, tenants, params, values).await
+    respond_with_labels(&service, tenants, params, values).await
 }
 
 /// Returns the labels of each stream.
@@ -233,7 +237,7 @@ pub async fn series(
     tenants: Tenants,
     params: Params,
 ) -> HttpResult {
-    from_labels(&service, tenants, params, |all, permit| {
+    respond_with_labels(&service, tenants, params, |all, permit| {
         success(all, permit)
     })
     .await

@@ -6,12 +6,14 @@ use std::fmt;
 use chrono::{DateTime, SecondsFormat};
 use thiserror::Error;
 
-use crate::line::{Batch, LABELS_BYTES_MAX, Labels, MALFORMED_TIME, Record, Time, is_label_name};
+use crate::line::{
+    Batch, LABELS_BYTES_MAX, Labels, MALFORMED_TIME, Record, SECOND, Time, is_label_name,
+};
 
 /// The maximum size of a line in bytes.
 pub const LINE_BYTES_MAX: usize = 256 << 10;
 /// How far a timestamp may be ahead of the host's date.
-pub const FUTURE_MAX: Time = 10 * 60 * 1_000_000_000;
+pub const FUTURE_MAX: Time = 10 * 60 * SECOND;
 /// The maximum number of rejected lines that a response lists individually. Further rejected lines
 /// are only counted.
 const LISTED_MAX: usize = 10;
@@ -42,7 +44,8 @@ enum Reason {
 /// A summary of the rejected lines of a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rejections {
-    first: Vec<String>,
+    /// The descriptions of the first [`LISTED_MAX`] rejected lines.
+    listed: Vec<String>,
     rejected: usize,
     total: usize,
 }
@@ -50,7 +53,7 @@ pub struct Rejections {
 /// Uses Loki's message format, which is familiar to users from the logs of their collectors.
 impl fmt::Display for Rejections {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for line in &self.first {
+        for line in &self.listed {
             writeln!(out, "{line},")?;
         }
         let Self {
@@ -62,14 +65,17 @@ impl fmt::Display for Rejections {
 
 impl Rejections {
     /// Removes the invalid lines from a batch. Returns `None` if all lines are valid.
-    pub fn of(batch: &mut Batch, now: Time, age_max: Time) -> Option<Self> {
+    pub fn remove_invalid(batch: &mut Batch, now: Time, age_max: Time) -> Option<Self> {
         let mut rejection = Self::default();
         for (labels, lines) in &mut batch.streams {
             rejection.total += lines.len();
             let stream_reason = stream_reason(labels);
             lines.retain(|line| {
                 let reason = stream_reason.or_else(|| line_reason(line, now, age_max));
-                reason.is_none_or(|reason| rejection.add(labels, line.time, reason))
+                if let Some(reason) = reason {
+                    rejection.add(labels, line.time, reason);
+                }
+                reason.is_none()
             });
         }
         batch.streams.retain(|(_, lines)| !lines.is_empty());
@@ -81,19 +87,18 @@ impl Rejections {
         self.rejected
     }
 
-    /// Records a rejected line. Always returns `false`, for use with `retain`.
-    fn add(&mut self, labels: &Labels, time: Time, reason: Reason) -> bool {
+    /// Records a rejected line.
+    fn add(&mut self, labels: &Labels, time: Time, reason: Reason) {
         self.rejected += 1;
-        if self.first.len() < LISTED_MAX {
+        if self.listed.len() < LISTED_MAX {
             let time = DateTime::from_timestamp_nanos(time.try_into().unwrap_or(i64::MAX));
             let time = time.to_rfc3339_opts(SecondsFormat::Nanos, true);
             let labels = labels.to_string();
-            self.first.push(format!(
+            self.listed.push(format!(
                 "entry with timestamp {time} ignored, reason: '{reason}' for stream: \
                  {labels:.LABEL_CHARS_MAX$}"
             ));
         }
-        false
     }
 }
 
@@ -155,8 +160,8 @@ mod tests {
             ],
             ..Batch::default()
         };
-        let rejection =
-            Rejections::of(&mut batch, now, age_max).expect("some lines should be rejected");
+        let rejection = Rejections::remove_invalid(&mut batch, now, age_max)
+            .expect("some lines should be rejected");
         assert_eq!(batch.streams, [(labels("both"), good)]);
         let text = rejection.to_string();
         for part in [
@@ -170,6 +175,6 @@ mod tests {
         ] {
             assert!(text.contains(part), "{part}: {text}");
         }
-        assert_eq!(Rejections::of(&mut batch, now, age_max), None);
+        assert_eq!(Rejections::remove_invalid(&mut batch, now, age_max), None);
     }
 }

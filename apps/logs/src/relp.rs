@@ -26,6 +26,8 @@ const BATCH_MAX: usize = 1_000;
 /// The size at which no more messages are added to a command. This is well below the 16 MiB command
 /// limit, because replacing invalid UTF-8 sequences makes the text longer.
 const BATCH_BYTES_MAX: usize = 4 << 20;
+/// The length beyond which a field of a frame's header is rejected.
+const WORD_BYTES_MAX: usize = 32;
 
 struct Frame {
     number: String,
@@ -36,8 +38,8 @@ struct Frame {
 /// Serves one sender until it disconnects. There is no idle timeout between messages.
 ///
 /// # Errors
-/// If the connection fails, the input is not RELP, or a message exceeds the memory budget or times
-/// out.
+/// Returns an error if the connection fails, the input is not RELP, or a message exceeds the memory
+/// budget or times out.
 pub async fn serve(
     service: &Service,
     stream: impl AsyncRead + AsyncWrite + Unpin,
@@ -97,9 +99,10 @@ async fn read_batch(
     let mut frames = Vec::new();
     let mut bytes = 0;
     while !input.buffer().is_empty() && frames.len() < BATCH_MAX && bytes < BATCH_BYTES_MAX {
-        let next = read(input, permit).await?;
-        bytes += next.as_ref().map_or(0, |frame| frame.data.len());
-        frames.extend(next);
+        if let Some(frame) = read_frame(input, permit).await? {
+            bytes += frame.data.len();
+            frames.push(frame);
+        }
     }
     Ok(frames)
 }
@@ -122,14 +125,16 @@ fn response(number: &str, text: &str) -> String {
 }
 
 /// Reads a frame: transaction number, command, data length, data and trailing newline.
-async fn read(
+async fn read_frame(
     input: &mut (impl AsyncBufRead + Unpin),
     permit: &mut MemoryPermit,
 ) -> io::Result<Option<Frame>> {
-    let Some((number, _)) = word(input).await? else {
+    let Some((number, _)) = read_word(input).await? else {
         return Ok(None);
     };
-    let (Some((command, _)), Some((length, end))) = (word(input).await?, word(input).await?) else {
+    let (Some((command, _)), Some((length, end))) =
+        (read_word(input).await?, read_word(input).await?)
+    else {
         return Err(io::ErrorKind::UnexpectedEof.into());
     };
     let length = length
@@ -172,12 +177,12 @@ async fn read_data(
 }
 
 /// Reads up to a space or newline, and returns the word and the delimiter.
-async fn word(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Option<(String, u8)>> {
+async fn read_word(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Option<(String, u8)>> {
     let mut word = String::new();
     while !input.fill_buf().await?.is_empty() {
         match input.read_u8().await? {
             end @ (b' ' | b'\n') => return Ok(Some((word, end))),
-            _ if word.len() > 32 => {
+            _ if word.len() > WORD_BYTES_MAX => {
                 return Err(io::Error::other(
                     "invalid RELP frame: header field too long",
                 ));

@@ -119,7 +119,9 @@ async fn syslog_message_with_an_expired_timestamp_is_returned() {
 async fn small_query_cannot_produce_a_large_result() {
     let client = Client::new();
     let time = client.service.time().to_string();
-    let values = Vec::from_iter((0..70).map(|number| json!([time, format!("{number:5000}")])));
+    let values: Vec<_> = (0..70)
+        .map(|number| json!([time, format!("{number:5000}")]))
+        .collect();
     let body = json!({ "streams": [{ "stream": { "app": "shop" }, "values": values }] });
     assert_eq!(client.push(&body).await.0, 204);
     let large = format!("{{}} | line_format `{}`", "{{__line__}}".repeat(200));

@@ -47,6 +47,8 @@ const TAIL_THREADS: usize = 2;
 const DECODERS_MAX: usize = 16;
 /// The interval at which startup is retried while the disk is full.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which reading or setting the initial policy is retried.
+const POLICY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which a replica checks whether it needs to report its date.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -137,15 +139,7 @@ impl Service {
     /// Sets the policy of a new cluster, or warns if the cluster's policy differs from `flags`.
     async fn initialize_policy(self: Arc<Self>, flags: PolicyChange) {
         while self.replica.status().stopped.is_none() {
-            let policy = match self.catch_up().await.map(|()| *self.policy.borrow()) {
-                Ok(None) => self
-                    .push(self.command(Vec::new()))
-                    .await
-                    .ok()
-                    .map(|result| result.policy),
-                known => known.ok().flatten(),
-            };
-            match policy {
+            match self.read_or_set_policy().await {
                 Some(policy) if policy.with(flags) == policy => return,
                 Some(policy) => {
                     return apps_common::log!(
@@ -154,12 +148,25 @@ impl Service {
                          `little-raft-logs policy`"
                     );
                 }
-                None => tokio::time::sleep(FULL_DISK_INTERVAL).await,
+                None => tokio::time::sleep(POLICY_RETRY_INTERVAL).await,
             }
         }
     }
 
-    /// Waits until the local policy is current, once per start and while the cluster has none.
+    /// Returns the cluster's policy, and first proposes this replica's if there is none. Returns
+    /// `None` if the cluster is unavailable.
+    async fn read_or_set_policy(&self) -> Option<Policy> {
+        self.catch_up().await.ok()?;
+        let policy = *self.policy.borrow();
+        if policy.is_some() {
+            return policy;
+        }
+        let result = self.push(self.command(Vec::new())).await.ok()?;
+        Some(result.policy)
+    }
+
+    /// Waits until the local policy is current. This needs a read barrier only on the first call,
+    /// and as long as the cluster has no policy.
     ///
     /// # Errors
     /// Returns an error if the cluster is unavailable.
@@ -265,7 +272,7 @@ impl Service {
 
     /// Removes the invalid lines from a batch. Returns `None` if all lines are valid.
     pub fn remove_invalid(&self, batch: &mut Batch) -> Option<Rejections> {
-        Rejections::of(batch, self.time(), self.policy().keep.age)
+        Rejections::remove_invalid(batch, self.time(), self.policy().keep.age)
     }
 
     /// Decodes a body of length `bytes` on a blocking thread. Large bodies are decoded one at a
@@ -279,8 +286,10 @@ impl Service {
         decode: impl FnOnce() -> Result<T, HttpError> + Send + 'static,
     ) -> Result<T, HttpError> {
         let permits = bytes.clamp(BODY_BYTES_MAX / DECODERS_MAX, BODY_BYTES_MAX);
-        let permit = Arc::clone(&self.decoders).acquire_many_owned(permits as u32);
-        let permit = permit.await.map_err(HttpError::unavailable)?;
+        let permit = Arc::clone(&self.decoders)
+            .acquire_many_owned(permits as u32)
+            .await
+            .map_err(HttpError::unavailable)?;
         on_thread(permit, |_| decode()).await
     }
 

@@ -10,7 +10,7 @@ use crate::line::{Batch, Labels, Record, Time};
 use crate::logs::Retention;
 use crate::machine::{Command, Machine};
 
-fn push(random: &mut WorkloadRng<'_>) -> Vec<u8> {
+fn random_push(random: &mut WorkloadRng<'_>) -> Vec<u8> {
     let app = ["mail", "web", "db"][random.below(3) as usize];
     let labels = Labels::from_iter([("app".to_owned(), app.to_owned())]);
     let mut lines = Vec::new();
@@ -47,9 +47,12 @@ fn replicas_agree_on_all_lines() {
         let files = ChunkStore::open(Arc::new(disk.clone()), "machine/lines".into())?;
         let machine = Machine::new(files);
         // Every file must be readable after a crash.
-        let all = machine.logs.parts(0..Time::MAX, false, |_| true);
-        all.iter().try_for_each(|part| part.read().map(drop))?;
+        for unit in machine.logs.read_units(0..Time::MAX, false, |_| true) {
+            unit.read()?;
+        }
         Ok(machine)
     };
-    Simulation::durable(open, push).run_all(1..=20).unwrap();
+    Simulation::durable(open, random_push)
+        .run_all(1..=20)
+        .unwrap();
 }

@@ -123,10 +123,10 @@ fn timestamps_are_read_without_lines() {
     let mut machine = open(&disk);
     push(&mut machine, 1, 10_000);
     let read = |machine: &Machine, needed: &str, share_points| {
-        let [part] = &machine.logs.parts(0..12, false, |_| true)[..] else {
+        let [unit] = &machine.logs.read_units(0..12, false, |_| true)[..] else {
             panic!("expected one chunk");
         };
-        let times = part.read_times(|name| name == needed, |_, _| share_points);
+        let times = unit.read_times(|name| name == needed, |_, _| share_points);
         let times = times.expect("files should be intact")?;
         let times = times.into_iter();
         Some(times.map(|(_, times)| times).collect::<Vec<_>>())

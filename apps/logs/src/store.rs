@@ -17,7 +17,8 @@ use crate::tenant::Tenant;
 /// Retries of a request within an hour are deduplicated.
 ///
 /// # Errors
-/// If there are too many lines or streams, the cluster is unavailable, or `parse` fails.
+/// Returns an error if there are too many lines or streams, the cluster is unavailable, or `parse`
+/// fails.
 pub async fn store(
     service: &Arc<Service>,
     tenant: Tenant,

@@ -71,7 +71,8 @@ struct Pairs<'a>(Box<[(&'a str, &'a str)]>);
 
 impl<'a> Pairs<'a> {
     fn new(labels: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
-        Self(BTreeMap::from_iter(labels).into_iter().collect())
+        let sorted: BTreeMap<_, _> = labels.collect();
+        Self(sorted.into_iter().collect())
     }
 }
 
@@ -98,8 +99,8 @@ pub fn streams<'a>(entries: &'a [Entry<'_>], encoding: Encoding) -> Vec<Stream<'
         let value = Value(entry.line.record.time.to_string(), &entry.text, line_labels);
         streams.entry(stream).or_default().push(value);
     }
-    let streams = streams.into_iter();
     streams
+        .into_iter()
         .map(|(stream, values)| Stream { stream, values })
         .collect()
 }

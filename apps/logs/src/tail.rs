@@ -162,11 +162,11 @@ impl Tail {
                 })
                 .await
             };
-            let json;
-            (json, pending) = tokio::select! {
+            let (json, rest) = tokio::select! {
                 result = slice => result.map_err(Stop::Failed)?,
                 () = closed(&mut self.socket) => return Err(Stop::Disconnect),
             };
+            pending = rest;
             if let Some(json) = &json {
                 // The socket copies the message, so keep `json` and its permit until it is sent.
                 let text = json.clone().try_into().expect("JSON should be UTF-8");
@@ -221,10 +221,8 @@ fn run_slice(
     let started_at = Instant::now();
     for line in lines.as_slice() {
         count += 1;
-        if let Some(entry) = query
-            .selects(&line.labels)
-            .then(|| query.process(line))
-            .flatten()
+        if query.selects(&line.labels)
+            && let Some(entry) = query.process(line)
         {
             bytes += entry.bytes();
             entries.push(entry);
@@ -237,9 +235,12 @@ fn run_slice(
         encoding_flags: encoding.flags(),
         streams: streams(&entries, encoding),
     };
-    let json = (!entries.is_empty())
-        .then(|| encode(&message, memory))
-        .transpose()?;
+    let json = if entries.is_empty() {
+        None
+    } else {
+        Some(encode(&message, memory)?)
+    };
+    // Skip the lines that have been processed.
     lines.nth(count - 1);
     Ok((json, lines))
 }

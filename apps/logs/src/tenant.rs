@@ -142,7 +142,8 @@ impl<S: Sync> FromRequestParts<S> for Tenants {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpError> {
         let allowed = parts.extensions.get().map(|Allowed(tenants)| tenants);
-        let tenants = match Vec::from_iter(parts.headers.get_all(HEADER))[..] {
+        let headers: Vec<_> = parts.headers.get_all(HEADER).iter().collect();
+        let tenants = match headers[..] {
             [] => Ok(allowed.cloned().unwrap_or_default()),
             [header] => Self::parse(&String::from_utf8_lossy(header.as_bytes())),
             _ => Err(TenantError::RepeatedHeader),
@@ -161,7 +162,8 @@ impl<S: Sync> FromRequestParts<S> for Tenant {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
         let Tenants(ids) = Tenants::from_request_parts(parts, state).await?;
-        match <[String; 1]>::try_from(Vec::from_iter(ids)) {
+        let ids: Vec<_> = ids.into_iter().collect();
+        match <[String; 1]>::try_from(ids) {
             Ok([id]) => Ok(Self(id)),
             Err(ids) => Err(HttpError::bad_request(TenantError::MultipleTenants(
                 ids.len(),

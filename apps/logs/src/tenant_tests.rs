@@ -203,7 +203,7 @@ async fn tail_follows_one_tenant() {
         let message = message.unwrap().unwrap().unwrap().into_data();
         let message: Value = serde_json::from_slice(&message).unwrap();
         let streams = message["streams"].as_array().unwrap();
-        let labels = Vec::from_iter(streams.iter().map(stored_labels));
+        let labels: Vec<_> = streams.iter().map(stored_labels).collect();
         assert_eq!(labels, [json!({ "app": app })]);
     }
     assert!(connect("a|b").await.is_err());

@@ -24,6 +24,7 @@ use crate::tenant::{Allowed, Tenants};
 pub struct Users {
     /// The hashes of all valid `Authorization` header values, and the limits of their users.
     hashes: BTreeMap<[u8; 32], Option<Allowed>>,
+    /// The `Authorization` header value of the first user.
     first: String,
 }
 
@@ -34,10 +35,9 @@ impl Users {
     /// Returns an error if the file cannot be read, has an invalid line, or lists no users. The
     /// message includes the path.
     pub fn read(path: &Path) -> Result<Self, Box<dyn Error>> {
-        let text = fs::read_to_string(path);
-        let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-        let users = Self::parse(&text);
-        Ok(users.map_err(|reason| format!("{}: {reason}", path.display()))?)
+        let text = fs::read_to_string(path)
+            .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+        Ok(Self::parse(&text).map_err(|reason| format!("{}: {reason}", path.display()))?)
     }
 
     /// Parses the contents of a user file.
@@ -83,19 +83,17 @@ impl Users {
     }
 
     /// Returns the `Authorization` header of the first user.
-    ///
-    /// # Errors
-    /// Never fails in practice, because Base64 is valid in a header.
-    pub fn authorization(&self) -> Result<HeaderValue, Box<dyn Error>> {
-        Ok(HeaderValue::from_str(&self.first)?)
+    pub fn authorization(&self) -> HeaderValue {
+        HeaderValue::from_str(&self.first).expect("Base64 should be valid in a header")
     }
 
     /// Returns the limits of the user whom `authorization` authenticates.
     fn find(&self, authorization: &HeaderValue) -> Option<&Option<Allowed>> {
         let (scheme, secret) = authorization.to_str().ok()?.split_once(' ')?;
         // The scheme is case-insensitive.
-        let mut known = ["Basic", "Bearer"].into_iter();
-        let scheme = known.find(|known| scheme.eq_ignore_ascii_case(known))?;
+        let scheme = ["Basic", "Bearer"]
+            .into_iter()
+            .find(|known| scheme.eq_ignore_ascii_case(known))?;
         self.hashes
             .get(&hash(&format!("{scheme} {}", secret.trim())))
     }
@@ -146,7 +144,7 @@ mod tests {
     fn basic_and_bearer_credentials_are_checked() {
         let users = Users::parse("# collectors\n\nann:s3:cret\nbob:t\n")
             .expect("user file should be valid");
-        let ann = users.authorization().expect("header should be valid");
+        let ann = users.authorization();
         assert_eq!(ann, "Basic YW5uOnMzOmNyZXQ=");
         for (authorization, is_known) in [
             ("Basic YW5uOnMzOmNyZXQ=", true),

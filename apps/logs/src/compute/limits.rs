@@ -24,7 +24,7 @@ pub enum LimitError {
     /// There are too many points per series.
     #[error("too many points per series (limit: {SERIES_POINTS_MAX}); increase the step")]
     SeriesPoints,
-    /// There are too many series.
+    /// There are too many points in all series combined.
     #[error(
         "too many points in all series (limit: {TOTAL_POINTS_MAX}); increase the step, or \
          aggregate with `sum by (...)`"

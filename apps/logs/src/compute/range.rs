@@ -12,9 +12,16 @@ use crate::parquet::Times;
 struct Tally {
     /// The change in the line and byte counts at each evaluation time, with one extra slot at the
     /// end.
-    changes: Vec<(i64, i64)>,
+    changes: Vec<Delta>,
     /// The unwrapped values, in unspecified order.
     samples: Vec<(Time, f64)>,
+}
+
+/// A change in the contents of a window.
+#[derive(Clone, Copy, Default)]
+struct Delta {
+    lines: i64,
+    bytes: i64,
 }
 
 /// Accumulates the lines of a range aggregation.
@@ -52,14 +59,14 @@ impl<'a> Accumulator<'a> {
         } = self;
         let times = self.eval_times.lines(metric.range, metric.offset);
         let selects = |labels: &_| !is_canceled() && metric.query.selects(labels);
-        for part in logs.parts(times, false, selects) {
+        for unit in logs.read_units(times, false, selects) {
             check_canceled(is_canceled)?;
-            if let Some(streams) = self.read_times(&part)? {
+            if let Some(streams) = self.read_times(&unit)? {
                 for (labels, times) in streams.into_iter().filter(|(_, times)| !times.is_empty()) {
                     self.add(&Line::without_text(labels), &times)?;
                 }
             } else {
-                for line in part.read().map_err(SelectError::File)? {
+                for line in unit.read().map_err(SelectError::File)? {
                     self.add(&line, &[line.record.time])?;
                 }
             }
@@ -67,13 +74,13 @@ impl<'a> Accumulator<'a> {
         Ok(self.finish()?)
     }
 
-    /// Returns the streams and timestamps of a part, or `None` if its lines must be read in full.
-    fn read_times(&self, part: &ReadUnit<'_>) -> Result<Option<Vec<Times>>, SelectError> {
+    /// Returns the streams and timestamps of a unit, or `None` if its lines must be read in full.
+    fn read_times(&self, unit: &ReadUnit<'_>) -> Result<Option<Vec<Times>>, SelectError> {
         if self.metric.needs_texts() {
             return Ok(None);
         }
         let share_points = |one, other| self.points(one) == self.points(other);
-        let streams = part.read_times(|name| self.metric.needs(name), share_points)?;
+        let streams = unit.read_times(|name| self.metric.needs(name), share_points)?;
         let has_level = |(labels, _): &Times| labeled_level(labels).is_some();
         Ok(streams
             .filter(|streams| !self.metric.needs(DETECTED_LEVEL) || streams.iter().all(has_level)))
@@ -110,8 +117,8 @@ impl<'a> Accumulator<'a> {
         while let Some((enter, leave)) = times.first().map(points) {
             let count = times.partition_point(|time| points(time) == (enter, leave));
             for (index, lines) in [(enter, count as i64), (leave, -(count as i64))] {
-                changes[index].0 += lines;
-                changes[index].1 += lines * entry.text.len() as i64;
+                changes[index].lines += lines;
+                changes[index].bytes += lines * entry.text.len() as i64;
             }
             times = &times[count..];
         }
@@ -126,7 +133,7 @@ impl<'a> Accumulator<'a> {
                     let points = self.eval_times.count();
                     self.budget.add_series(series.key(), points)?;
                     series.insert(Tally {
-                        changes: vec![(0, 0); points + 1],
+                        changes: vec![Delta::default(); points + 1],
                         samples: Vec::new(),
                     })
                 }
@@ -178,13 +185,13 @@ impl<'a> Accumulator<'a> {
 }
 
 /// Applies `function` to the number of lines and bytes in each non-empty window.
-fn totals(changes: &[(i64, i64)], function: impl Fn(f64, f64) -> f64) -> Values {
+fn totals(changes: &[Delta], function: impl Fn(f64, f64) -> f64) -> Values {
     let mut lines = 0;
     let mut bytes = 0;
-    let number = |(more_lines, more_bytes): &(i64, i64)| {
-        lines += more_lines;
-        bytes += more_bytes;
+    let advance = |delta: &Delta| {
+        lines += delta.lines;
+        bytes += delta.bytes;
         (lines > 0).then(|| function(lines as f64, bytes as f64))
     };
-    changes[..changes.len() - 1].iter().map(number).collect()
+    changes[..changes.len() - 1].iter().map(advance).collect()
 }

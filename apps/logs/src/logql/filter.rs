@@ -52,13 +52,13 @@ impl Filter {
             *rest = before;
             return Ok(Self::Text(name, Matcher::take_label(rest)?));
         };
-        let number = literal
-            .parse()
-            .ok()
-            .map(|number| (Conversion::Number, number));
-        let number = number.or_else(|| Some((Conversion::Duration, signed_seconds(literal)?)));
-        let (conversion, number) =
-            number.ok_or_else(|| before.expected("a number or a duration"))?;
+        let (conversion, number) = if let Ok(number) = literal.parse::<f64>() {
+            (Conversion::Number, number)
+        } else if let Some(seconds) = signed_seconds(literal) {
+            (Conversion::Duration, seconds)
+        } else {
+            return Err(before.expected("a number or a duration"));
+        };
         Ok(Self::Number(name, conversion, comparison, number))
     }
 

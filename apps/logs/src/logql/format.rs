@@ -27,7 +27,7 @@ pub fn format(query: &str) -> Result<String, QueryError> {
             out.push(' ');
         }
         out.push_str(token);
-        is_in_selector = token == "{" || is_in_selector && token != "}";
+        is_in_selector = token == "{" || (is_in_selector && token != "}");
         previous = token;
         had_space = has_space;
     }

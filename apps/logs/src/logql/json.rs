@@ -51,7 +51,8 @@ pub fn extract(text: &str, fields: &[Field], out: &mut Extracted) -> Result<(), 
     if fields.is_empty() {
         return flatten(text, &mut String::new(), 0, out);
     }
-    let selected = select(text, &Vec::from_iter(fields), 0, out);
+    let all: Vec<_> = fields.iter().collect();
+    let selected = select(text, &all, 0, out);
     if is_container(text.trim_start()) {
         fields.iter().try_for_each(|(name, _)| out.add(name, ""))?;
     }

@@ -144,13 +144,8 @@ impl Query {
         while let Some(stage) = Stage::take(rest)? {
             self.stages.push(stage);
         }
-        if self
-            .stages
-            .iter()
-            .filter(|stage| stage.is_transform())
-            .count()
-            > TRANSFORMS_MAX
-        {
+        let transforms = self.stages.iter().filter(|stage| stage.is_transform());
+        if transforms.count() > TRANSFORMS_MAX {
             return Err(QueryError::TooMany(
                 "parsers and line_format stages",
                 TRANSFORMS_MAX,
@@ -192,8 +187,9 @@ impl Query {
 
     /// Returns whether the stream selector matches `labels`.
     pub fn selects(&self, labels: &Labels) -> bool {
-        let mut matchers = self.matchers.iter();
-        matchers.all(|(name, matcher)| matcher.matches(labels.get(name).unwrap_or_default()))
+        self.matchers
+            .iter()
+            .all(|(name, matcher)| matcher.matches(labels.get(name).unwrap_or_default()))
     }
 
     /// Returns the labels that the stream selector requires with the operator `=`.
@@ -228,14 +224,16 @@ impl Query {
 
     /// Returns whether the pipeline needs more of a line than its labels and metadata.
     fn needs_texts(&self) -> bool {
-        let mut stages = self.stages.iter();
-        stages.any(|stage| !matches!(stage, Stage::LabelFilter(_) | Stage::Drop(_)))
+        self.stages
+            .iter()
+            .any(|stage| !matches!(stage, Stage::LabelFilter(_) | Stage::Drop(_)))
     }
 
     /// Returns whether a label filter uses this name, which may be in a line's metadata.
     fn needs(&self, label: &str) -> bool {
-        let mut stages = self.stages.iter();
-        stages.any(|stage| matches!(stage, Stage::LabelFilter(filter) if filter.needs(label)))
+        self.stages
+            .iter()
+            .any(|stage| matches!(stage, Stage::LabelFilter(filter) if filter.needs(label)))
     }
 
     /// Returns whether a line of a selected stream passes all filters. This skips the stages after

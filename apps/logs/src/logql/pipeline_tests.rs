@@ -28,8 +28,11 @@ fn run(stages: &str, text: &str) -> Option<(String, String)> {
         mut parsed, text, ..
     } = entry?;
     parsed.remove(ERROR_DETAILS);
-    let parsed = parsed.iter().map(|(name, value)| format!("{name}={value}"));
-    Some((Vec::from_iter(parsed).join(" "), text.into_owned()))
+    let pairs: Vec<_> = parsed
+        .iter()
+        .map(|(name, value)| format!("{name}={value}"))
+        .collect();
+    Some((pairs.join(" "), text.into_owned()))
 }
 
 #[track_caller]

@@ -46,7 +46,8 @@ impl LabelBudget {
         let used = self.by_tenant.get(tenant(labels)).copied().unwrap_or(0);
         let is_only_tenant = used == self.total;
         let bytes = labels.bytes() as u64;
-        is_only_tenant || used + bytes <= TENANT_BYTES_MAX && self.total + bytes <= TOTAL_BYTES_MAX
+        let fits = used + bytes <= TENANT_BYTES_MAX && self.total + bytes <= TOTAL_BYTES_MAX;
+        is_only_tenant || fits
     }
 
     /// Returns whether the oldest lines must be removed to free their labels.

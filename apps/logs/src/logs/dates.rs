@@ -10,11 +10,11 @@ use imbl::OrdMap;
 use littleraft::Context;
 use serde::{Deserialize, Serialize};
 
-use crate::line::Time;
+use crate::line::{SECOND, Time};
 
 /// The cluster time for which a report counts. It is short, so that hosts whose clocks were wrong
 /// at different times do not add up to a majority.
-const VALID_FOR: Time = 30 * 1_000_000_000;
+const VALID_FOR: Time = 30 * SECOND;
 
 /// A replica's report of its host's date.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ pub struct Dates(OrdMap<u64, Reported>);
 struct Reported {
     date: Time,
     term: u64,
-    at: Time,
+    cluster_time: Time,
 }
 
 impl Dates {
@@ -50,12 +50,20 @@ impl Dates {
     pub fn record(&mut self, report: &DateReport, context: &Context) -> Option<Time> {
         let date = report.date;
         let term = context.term;
-        let at = unix_nanos(context.time);
-        self.0.insert(report.replica, Reported { date, term, at });
+        let cluster_time = unix_nanos(context.time);
+        self.0.insert(
+            report.replica,
+            Reported {
+                date,
+                term,
+                cluster_time,
+            },
+        );
         // The term must match too, because cluster time may not count the downtime before a restart
         // or a restore.
-        let is_recent =
-            |other: &Reported| other.term == term && at.saturating_sub(other.at) < VALID_FOR;
+        let is_recent = |other: &Reported| {
+            other.term == term && cluster_time.saturating_sub(other.cluster_time) < VALID_FOR
+        };
         let reports = self
             .0
             .iter()
@@ -63,7 +71,7 @@ impl Dates {
         self.0 = reports
             .filter(|(replica, reported)| report.voters.contains(replica) && is_recent(reported))
             .collect();
-        let mut dates = Vec::from_iter(self.0.values().map(|reported| reported.date));
+        let mut dates: Vec<_> = self.0.values().map(|reported| reported.date).collect();
         dates.sort_unstable();
         dates.into_iter().nth_back(report.voters.len() / 2)
     }

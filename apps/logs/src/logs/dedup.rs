@@ -37,7 +37,9 @@ impl Fingerprints {
             lines.retain(|line| {
                 let fingerprint = (line.time, xxh3_64_with_seed(&encode(line), stream));
                 let is_new = !self.contains(&fingerprint);
-                new.extend(is_new.then_some(fingerprint));
+                if is_new {
+                    new.push(fingerprint);
+                }
                 is_new
             });
         }

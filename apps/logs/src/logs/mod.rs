@@ -26,7 +26,7 @@ pub use policy::{HOUR, Policy, PolicyChange, Retention};
 pub use read::{IsCanceled, RESULT_BYTES_MAX, ReadUnit, SelectError, StreamSize, check_canceled};
 
 /// The window in which a retried batch is deduplicated.
-const DEDUP_WINDOW: Time = 3_600 * 1_000_000_000;
+const DEDUP_WINDOW: Time = HOUR;
 /// The maximum number of idempotency keys to keep.
 const KEYS_MAX: usize = 1_000_000;
 /// The size at which the buffered new lines are turned into a chunk. The size is limited because no
@@ -139,7 +139,7 @@ impl Logs {
             if lines.is_empty() || labels.bytes() > LABELS_BYTES_MAX {
                 continue;
             }
-            let (stream, labels) = self.stream(labels);
+            let (stream, labels) = self.acquire_stream(labels);
             for record in lines.into_iter().map(Arc::new) {
                 self.last_line += 1;
                 self.new_bytes += record.bytes() as u64;
@@ -162,7 +162,7 @@ impl Logs {
         added
     }
 
-    /// Expires old idempotency keys.
+    /// Removes the keys that are older than [`DEDUP_WINDOW`] or exceed [`KEYS_MAX`].
     fn expire_idempotency_keys(&mut self, now: Time) {
         while let Some((time, key)) = self.keys_by_time.get_min().copied() {
             if time + DEDUP_WINDOW > now && self.keys_by_time.len() < KEYS_MAX {
@@ -174,7 +174,7 @@ impl Logs {
     }
 
     /// Returns the ID of a stream that receives new lines, creating the stream if necessary.
-    fn stream(&mut self, labels: Labels) -> (u32, Arc<Labels>) {
+    fn acquire_stream(&mut self, labels: Labels) -> (u32, Arc<Labels>) {
         let (id, labels) = match self.stream_ids.get_key_value(&labels) {
             Some((labels, id)) => (*id, Arc::clone(labels)),
             None => {
@@ -207,16 +207,24 @@ impl Logs {
         id
     }
 
+    /// Returns the earliest and the latest timestamp of the new lines, if there are any.
+    fn new_time_bounds(&self) -> Option<(Time, Time)> {
+        let ((first, _), _) = self.new.get_min()?;
+        let ((last, _), _) = self.new.get_max()?;
+        Some((*first, *last))
+    }
+
     /// Turns the new lines into a chunk if they are large or old enough.
     fn seal_chunk(&mut self, now: Time, retention: Retention) {
         let is_full = self.new_bytes >= CHUNK_BYTES.min(retention.bytes / CHUNKS_MIN)
             || self.new_stream_bytes >= NEW_STREAM_BYTES_MAX;
         let is_old = now.saturating_sub(self.new_since) >= retention.age / CHUNKS_MIN;
-        let times = self.new.get_min().zip(self.new.get_max());
-        let Some(((first, _), (last, _))) = times.filter(|_| is_full || is_old) else {
+        if !is_full && !is_old {
+            return;
+        }
+        let Some((first_time, last_time)) = self.new_time_bounds() else {
             return;
         };
-        let times = (first.0, last.0);
         let row = |((_, number), (stream, record))| {
             let labels = Arc::clone(&self.streams[&stream].labels);
             let line = Line {
@@ -234,7 +242,8 @@ impl Logs {
         self.new_streams.clear();
         self.new_stream_bytes = 0;
         let chunk = Chunk {
-            times,
+            first_time,
+            last_time,
             lines: rows.len() as u64,
             bytes: mem::take(&mut self.new_bytes),
             streams: streams.collect(),
@@ -248,9 +257,11 @@ impl Logs {
     /// Returns the numbers of the chunks whose lines have all expired at `date`. These need not be
     /// the oldest chunks, because a replica with a wrong date accepts lines from the far future.
     pub fn expired(&self, date: Time, age_max: Time) -> Vec<u64> {
-        let chunks = self.chunks.iter();
-        let expired = chunks.filter(|(_, chunk)| chunk.times.1.saturating_add(age_max) < date);
-        expired.map(|(number, _)| *number).collect()
+        self.chunks
+            .iter()
+            .filter(|(_, chunk)| chunk.last_time.saturating_add(age_max) < date)
+            .map(|(number, _)| *number)
+            .collect()
     }
 
     /// Removes the chunks that have [expired](Self::expired) at `date`.
@@ -275,10 +286,10 @@ impl Logs {
         let chunk = self.chunks.remove(&number).expect("chunk should exist");
         self.lines -= chunk.lines;
         self.bytes -= chunk.bytes;
-        for (number, _) in chunk.streams.iter() {
-            self.streams[number].uses -= 1;
-            if self.streams[number].uses == 0 {
-                let stream = self.streams.remove(number).expect("stream should exist");
+        for (id, _) in chunk.streams.iter() {
+            self.streams[id].uses -= 1;
+            if self.streams[id].uses == 0 {
+                let stream = self.streams.remove(id).expect("stream should exist");
                 self.stream_ids.remove(&stream.labels);
                 self.budget.remove(&stream.labels);
             }

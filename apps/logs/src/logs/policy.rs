@@ -5,10 +5,10 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::line::Time;
+use crate::line::{SECOND, Time};
 
 /// An hour in nanoseconds.
-pub const HOUR: Time = 3_600 * 1_000_000_000;
+pub const HOUR: Time = 3_600 * SECOND;
 
 /// The retention policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,10 +47,9 @@ impl Default for Policy {
 
 impl From<Retention> for Policy {
     fn from(keep: Retention) -> Self {
-        let requires_auth = false;
         Self {
             keep,
-            requires_auth,
+            requires_auth: false,
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::chunk::Chunk;
 use crate::line::{Labels, Line, Record, Time};
 use crate::parquet::Times;
 
-/// The maximum number of parts that one query reads concurrently.
+/// The maximum number of read units that one query reads concurrently.
 const CONCURRENCY_MAX: usize = 4;
 /// The size limit of a query result, both in memory and as JSON.
 pub const RESULT_BYTES_MAX: usize = 64 << 20;
@@ -58,21 +58,21 @@ pub struct StreamSize {
     pub bytes: u64,
 }
 
-/// Reads parts concurrently and returns the matching lines.
+/// Reads units concurrently and returns the matching lines.
 fn read_all(
-    parts: &[ReadUnit<'_>],
+    units: &[ReadUnit<'_>],
     predicate: &(impl Fn(&Line) -> bool + Sync),
 ) -> io::Result<Vec<Line>> {
-    let read = |part: &ReadUnit<'_>| -> io::Result<Vec<Line>> {
-        Ok(part.read()?.into_iter().filter(predicate).collect())
+    let read = |unit: &ReadUnit<'_>| -> io::Result<Vec<Line>> {
+        Ok(unit.read()?.into_iter().filter(predicate).collect())
     };
-    if let [part] = parts {
-        return read(part);
+    if let [unit] = units {
+        return read(unit);
     }
     thread::scope(|scope| {
-        let readers: Vec<_> = parts
+        let readers: Vec<_> = units
             .iter()
-            .map(|part| scope.spawn(|| read(part)))
+            .map(|unit| scope.spawn(|| read(unit)))
             .collect();
         let lines = readers
             .into_iter()
@@ -85,9 +85,9 @@ impl Logs {
     /// Returns a read-only copy that contains only the streams for which `visible_labels` returns
     /// `Some`. Each stream's labels are replaced by the returned labels.
     pub fn scoped(mut self, visible_labels: impl Fn(&Arc<Labels>) -> Option<Arc<Labels>>) -> Self {
-        let streams = self.streams.iter().filter_map(|(number, stream)| {
+        let streams = self.streams.iter().filter_map(|(id, stream)| {
             let labels = visible_labels(&stream.labels)?;
-            Some((*number, Stream { labels, ..*stream }))
+            Some((*id, Stream { labels, ..*stream }))
         });
         self.streams = streams.collect();
         self
@@ -103,14 +103,14 @@ impl Logs {
     /// Returns the wanted streams that have lines in a time range, sorted by their labels.
     ///
     /// # Errors
-    /// If a file cannot be read, or the client has disconnected.
+    /// Returns an error if a file cannot be read, or the client has disconnected.
     pub fn stream_sizes(
         &self,
         times: Range<Time>,
         predicate: impl Fn(&Labels) -> bool,
         is_canceled: IsCanceled<'_>,
     ) -> Result<Vec<StreamSize>, SelectError> {
-        // All parts share a stream's labels, so their address identifies the stream cheaply.
+        // All units share a stream's labels, so their address identifies the stream cheaply.
         let mut sizes = HashMap::new();
         let mut add = |labels: &Arc<Labels>, lines, bytes| {
             let size = sizes
@@ -123,19 +123,20 @@ impl Logs {
             size.lines += lines;
             size.bytes += bytes;
         };
-        for part in self.parts(times, false, |labels| !is_canceled() && predicate(labels)) {
+        for unit in self.read_units(times, false, |labels| !is_canceled() && predicate(labels)) {
             check_canceled(is_canceled)?;
-            part.measure(&mut add)?;
+            unit.measure(&mut add)?;
         }
         let mut sizes: Vec<_> = sizes.into_values().filter(|size| size.lines > 0).collect();
         sizes.sort_unstable_by(|one, other| one.labels.cmp(&other.labels));
-        check_canceled(is_canceled).map(|()| sizes)
+        check_canceled(is_canceled)?;
+        Ok(sizes)
     }
 
-    /// Returns the parts that may contain lines of the wanted streams in a time range. For a
-    /// backward query, the parts are sorted by their latest timestamp in descending order.
+    /// Returns the units that may contain lines of the wanted streams in a time range. For a
+    /// backward query, the units are sorted by their latest timestamp in descending order.
     /// Otherwise, they are sorted by their earliest timestamp.
-    pub fn parts(
+    pub fn read_units(
         &self,
         times: Range<Time>,
         is_backward: bool,
@@ -146,11 +147,11 @@ impl Logs {
             .streams
             .iter()
             .filter(|(_, stream)| predicate(&stream.labels));
-        let wanted = streams.map(|(number, stream)| (*number, Arc::clone(&stream.labels)));
+        let wanted = streams.map(|(id, stream)| (*id, Arc::clone(&stream.labels)));
         let wanted: Arc<BTreeMap<_, _>> = Arc::new(wanted.collect());
-        let part = |bounds: (Time, Time), source| ReadUnit {
-            first: bounds.0,
-            last: bounds.1,
+        let unit = |first: Time, last: Time, source| ReadUnit {
+            first,
+            last,
             times: times.clone(),
             wanted: Arc::clone(&wanted),
             source,
@@ -161,28 +162,31 @@ impl Logs {
                 .iter()
                 .any(|(stream, _)| wanted.contains_key(stream))
         };
-        let chunks = self.chunks().filter(has_wanted);
-        let chunks = chunks.map(|chunk| part(chunk.times, Source::Chunk(chunk)));
-        let new = self.new.get_min().zip(self.new.get_max());
-        let new =
-            new.map(|((first, _), (last, _))| part((first.0, last.0), Source::New(&self.new)));
-        let parts = chunks.chain(new);
-        let mut parts: Vec<_> = parts
-            .filter(|part| part.first < times.end && part.last >= times.start)
+        let chunks = self
+            .chunks()
+            .filter(has_wanted)
+            .map(|chunk| unit(chunk.first_time, chunk.last_time, Source::Chunk(chunk)));
+        let new = self
+            .new_time_bounds()
+            .map(|(first, last)| unit(first, last, Source::New(&self.new)));
+        let mut units: Vec<_> = chunks
+            .chain(new)
+            .filter(|unit| unit.first < times.end && unit.last >= times.start)
             .collect();
         if is_backward {
-            parts.sort_by_key(|part| Reverse(part.last))
+            units.sort_by_key(|unit| Reverse(unit.last))
         } else {
-            parts.sort_by_key(|part| part.first)
+            units.sort_by_key(|unit| unit.first)
         }
-        parts
+        units
     }
 
     /// Returns the first `limit` matching lines in a time range, ordered by timestamp and then by
     /// commit order. A backward query returns the last lines, in reverse order.
     ///
     /// # Errors
-    /// If a file cannot be read, the result is too large, or the client has disconnected.
+    /// Returns an error if a file cannot be read, the result is too large, or the client has
+    /// disconnected.
     pub fn select(
         &self,
         times: Range<Time>,
@@ -192,20 +196,20 @@ impl Logs {
         predicate: impl Fn(&Line) -> bool + Sync,
         is_canceled: IsCanceled<'_>,
     ) -> Result<Vec<Line>, SelectError> {
-        let parts = self.parts(times, is_backward, |labels| {
+        let units = self.read_units(times, is_backward, |labels| {
             !is_canceled() && selects_stream(labels)
         });
         let predicate = |line: &Line| !is_canceled() && predicate(line);
         let mut found = Vec::<Line>::new();
-        let mut rest = &parts[..];
+        let mut rest = &units[..];
         let mut concurrency = 1;
-        while let Some(part) = rest.first() {
+        while let Some(unit) = rest.first() {
             let last = found.last().filter(|_| found.len() >= limit);
             let is_complete = last.is_some_and(|last| {
                 if is_backward {
-                    part.last < last.record.time
+                    unit.last < last.record.time
                 } else {
-                    part.first > last.record.time
+                    unit.first > last.record.time
                 }
             });
             if is_complete || limit == 0 || is_canceled() {
@@ -221,12 +225,13 @@ impl Logs {
             if found.iter().map(Line::bytes).sum::<usize>() > RESULT_BYTES_MAX {
                 return Err(SelectError::TooLarge);
             }
-            // Most queries need only the newest part. Queries that need more parts are I/O-bound,
+            // Most queries need only the newest unit. Queries that need more units are I/O-bound,
             // so the number of concurrent reads is increased gradually.
             rest = later;
             concurrency = CONCURRENCY_MAX.min(2 * concurrency);
         }
-        check_canceled(is_canceled).map(|()| found)
+        check_canceled(is_canceled)?;
+        Ok(found)
     }
 
     /// Returns the labels of all streams that have lines.

@@ -80,7 +80,7 @@ async fn both_formats_are_accepted_plain_or_compressed() {
 async fn identical_records_without_timestamps_are_all_stored() {
     let client = Client::new();
     let body = request(&[], &[record(0, "tick")]);
-    let exports = [(); 20].map(|()| export(&client, JSON, "identity", &body));
+    let exports = (0..20).map(|_| export(&client, JSON, "identity", &body));
     futures_util::future::join_all(exports).await;
     assert_eq!(client.texts().await, ["tick"; 20]);
 }

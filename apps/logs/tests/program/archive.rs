@@ -22,7 +22,11 @@ fn lines(logs: &Process) -> Vec<Value> {
     let (_, text) = logs.request(query, "");
     let response: Value = serde_json::from_str(&text).expect(&text);
     let values = response["data"]["result"][0]["values"].as_array();
-    Vec::from_iter(values.expect(&text).iter().map(|value| value[1].clone()))
+    values
+        .expect(&text)
+        .iter()
+        .map(|value| value[1].clone())
+        .collect()
 }
 
 #[test]
