@@ -1,5 +1,8 @@
 //! A replica in a child process. It reads one command per line from its parent, and replies to each
-//! command with one line.
+//! command with one line of JSON.
+//!
+//! The `builds` benchmark runs the child of another commit, so a change to this protocol prevents
+//! comparisons with earlier commits.
 
 use std::io::{self, BufRead, Read, Write};
 use std::path::Path;
@@ -15,6 +18,7 @@ use littleraft::raw::{Bytes, Encoding, InMemory, RawStateMachine};
 use littleraft::status::{State, Status};
 use littleraft::{Context, Replica};
 use rustix::time::{ClockId, clock_gettime};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::figures::median;
@@ -22,12 +26,13 @@ use crate::transfer::transfer_snapshot;
 
 /// The first argument of a child process.
 pub(crate) const SUBCOMMAND: &str = "be-replica";
-const COMMAND_BYTES: usize = 64;
+/// The contents of every proposal and leader query.
+const PAYLOAD: &[u8] = &[7; 64];
 /// The interval at which a client retries its write until there is a leader.
 const PROBE_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The results of a write workload.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct WriteStats {
     /// The number of acknowledged writes.
     pub count: f64,
@@ -38,7 +43,24 @@ pub struct WriteStats {
     /// The 99th percentile of the latency, in microseconds.
     pub p99_us: f64,
     /// WAL syncs in this process per acknowledged write.
+    #[serde(rename = "flushes")]
     pub syncs: f64,
+}
+
+/// The status that a member reports.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct MemberStatus {
+    /// Whether the member is the leader.
+    #[serde(rename = "leads")]
+    pub is_leader: bool,
+    /// The ID of its leader, or 0 if it has none.
+    pub leader: u64,
+    /// The current term.
+    pub term: u64,
+    /// The committed index.
+    pub committed: u64,
+    /// The applied index.
+    pub applied: u64,
 }
 
 /// If this process was started as a replica, runs the replica until stdin is closed and then exits.
@@ -49,8 +71,8 @@ pub fn run_replica_if_child() {
         && command == SUBCOMMAND
     {
         let dir = Path::new(dir);
-        let witness = witness.first().map(|id| number(id));
-        match number(id) {
+        let witness = witness.first().map(|id| parse_number(id));
+        match parse_number(id) {
             id if Some(id) == witness => serve_as_witness(id, members, dir),
             id => serve(id, members, dir, witness),
         }
@@ -84,20 +106,24 @@ fn serve(id: u64, members: &str, dir: &Path, witness: Option<u64>) {
         .disk(CountingDisk(syncs.clone()))
         .start(|| Counter(0))
         .expect("replica should start");
-    let background = Arc::new(AtomicBool::new(false));
+    let has_load = Arc::new(AtomicBool::new(false));
     for line in io::stdin().lock().lines() {
         let line = line.expect("failed to read from stdin");
         let words: Vec<&str> = line.split(' ').collect();
         let response = match words[..] {
             ["status"] => status(&replica.status()),
-            ["run", operation, clients, millis] => {
-                run(&replica, &syncs, operation, number(clients), number(millis))
-            }
+            ["run", operation, clients, millis] => run(
+                &replica,
+                &syncs,
+                operation,
+                parse_number(clients),
+                parse_number(millis),
+            ),
             ["snapshot"] => json!(transfer_snapshot().as_micros() as u64),
             ["write-once"] => write_once(&replica),
             ["cpu"] => cpu_micros(),
-            ["begin", clients] => begin(&replica, &background, number(clients)),
-            ["end"] => end(&background),
+            ["start-load", clients] => start_load(&replica, &has_load, parse_number(clients)),
+            ["stop-load"] => stop_load(&has_load),
             ["probe"] => probe(&replica),
             _ => panic!("unknown command: {line}"),
         };
@@ -111,17 +137,17 @@ fn respond(response: &Value) {
     written.expect("failed to write to stdout");
 }
 
-fn number(word: &str) -> u64 {
+fn parse_number(word: &str) -> u64 {
     word.parse().expect("argument should be a number")
 }
 
 fn status(status: &Status) -> Value {
-    json!({
-        "leads": status.state == State::Leader,
-        "leader": status.leader.map_or(0, |leader| leader.0),
-        "term": status.term,
-        "committed": status.committed,
-        "applied": status.applied,
+    json!(MemberStatus {
+        is_leader: status.state == State::Leader,
+        leader: status.leader.map_or(0, |leader| leader.0),
+        term: status.term,
+        committed: status.committed,
+        applied: status.applied,
     })
 }
 
@@ -140,20 +166,22 @@ fn run(
         let clients: Vec<_> = (0..clients)
             .map(|_| scope.spawn(|| repeat_until(replica, operation, until)))
             .collect();
-        let clients = clients.into_iter();
         clients
+            .into_iter()
             .flat_map(|client| client.join().expect("client should not panic"))
             .collect()
     });
     let seconds = started_at.elapsed().as_secs_f64();
     let synced = syncs.load(Relaxed) - before;
     micros.sort_by(f64::total_cmp);
-    json!({
-        "count": micros.len(),
-        "rate": micros.len() as f64 / seconds,
-        "median_us": median(micros.clone()),
-        "p99_us": micros[micros.len() * 99 / 100],
-        "flushes": synced as f64 / micros.len() as f64,
+    let count = micros.len() as f64;
+    let p99_us = micros[micros.len() * 99 / 100];
+    json!(WriteStats {
+        count,
+        rate: count / seconds,
+        median_us: median(micros),
+        p99_us,
+        syncs: synced as f64 / count,
     })
 }
 
@@ -170,7 +198,7 @@ fn repeat_until(replica: &Replica<Counter>, operation: &str, until: Instant) -> 
 }
 
 fn request(replica: &Replica<Counter>, operation: &str) -> Result<(), Box<dyn std::error::Error>> {
-    let payload = Bytes::from_static(&[7; COMMAND_BYTES]);
+    let payload = Bytes::from_static(PAYLOAD);
     match operation {
         "write" => _ = replica.propose(payload).wait()?,
         "read" => replica.read(|_| ()).wait()?,
@@ -183,7 +211,7 @@ fn request(replica: &Replica<Counter>, operation: &str) -> Result<(), Box<dyn st
 }
 
 fn write_once(replica: &Replica<Counter>) -> Value {
-    let write = replica.propose(Bytes::from_static(&[7; COMMAND_BYTES]));
+    let write = replica.propose(Bytes::from_static(PAYLOAD));
     write.wait().expect("write should succeed");
     json!({})
 }
@@ -193,26 +221,24 @@ fn cpu_micros() -> Value {
     json!(time.tv_sec * 1_000_000 + time.tv_nsec / 1000)
 }
 
-/// Starts a background load that runs until the `end` command or until the process exits.
-fn begin(replica: &Replica<Counter>, background: &Arc<AtomicBool>, clients: u64) -> Value {
-    background.store(true, Relaxed);
+/// Starts a background load that runs until the `stop-load` command or until the process exits.
+fn start_load(replica: &Replica<Counter>, has_load: &Arc<AtomicBool>, clients: u64) -> Value {
+    has_load.store(true, Relaxed);
     for _ in 0..clients {
         let replica = replica.clone();
-        let background = background.clone();
+        let has_load = has_load.clone();
         thread::spawn(move || {
-            while background.load(Relaxed) {
+            while has_load.load(Relaxed) {
                 // The result does not matter for the load.
-                let _ = replica
-                    .propose(Bytes::from_static(&[7; COMMAND_BYTES]))
-                    .wait();
+                let _ = replica.propose(Bytes::from_static(PAYLOAD)).wait();
             }
         });
     }
     json!({})
 }
 
-fn end(background: &AtomicBool) -> Value {
-    background.store(false, Relaxed);
+fn stop_load(has_load: &AtomicBool) -> Value {
+    has_load.store(false, Relaxed);
     json!({})
 }
 
@@ -223,7 +249,7 @@ fn probe(replica: &Replica<Counter>) -> Value {
     let mut next = Instant::now();
     loop {
         if Instant::now() >= next {
-            in_flight.push(replica.propose(Bytes::from_static(&[1; COMMAND_BYTES])));
+            in_flight.push(replica.propose(Bytes::from_static(PAYLOAD)));
             next += PROBE_INTERVAL;
         }
         while let Some(ended) = in_flight.iter().position(|pending| pending.is_ready()) {
@@ -273,7 +299,7 @@ struct CountingFile {
 }
 
 impl CountingDisk {
-    fn counting(&self, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
+    fn wrap(&self, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
         let syncs = self.0.clone();
         Arc::new(CountingFile { file, syncs })
     }
@@ -281,10 +307,10 @@ impl CountingDisk {
 
 impl Disk for CountingDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        RealDisk.open(path).map(|file| self.counting(file))
+        RealDisk.open(path).map(|file| self.wrap(file))
     }
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        RealDisk.create(path).map(|file| self.counting(file))
+        RealDisk.create(path).map(|file| self.wrap(file))
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         RealDisk.rename(from, to)
@@ -303,6 +329,18 @@ impl Disk for CountingDisk {
     }
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
         RealDisk.lock(path)
+    }
+    fn free_bytes(&self, dir: &Path) -> Option<u64> {
+        RealDisk.free_bytes(dir)
+    }
+    fn device(&self, path: &Path) -> Option<u64> {
+        RealDisk.device(path)
+    }
+    fn read_file(&self, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
+        RealDisk.read_file(path, limit)
+    }
+    fn remove_dir(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.remove_dir(dir)
     }
 }
 

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::child::{SUBCOMMAND, WriteStats};
+use crate::child::{MemberStatus, SUBCOMMAND, WriteStats};
 use crate::temp_dir_in;
 
 const REPLICAS: u64 = 3;
@@ -32,21 +32,6 @@ pub struct Member {
     process: Child,
     input: ChildStdin,
     output: BufReader<ChildStdout>,
-}
-
-/// The status that a member reports.
-#[derive(Clone, Copy, Debug)]
-pub struct MemberStatus {
-    /// Whether the member is the leader.
-    pub is_leader: bool,
-    /// The ID of its leader, or 0 if it has none.
-    pub leader: u64,
-    /// The current term.
-    pub term: u64,
-    /// The committed index.
-    pub committed: u64,
-    /// The applied index.
-    pub applied: u64,
 }
 
 impl Cluster {
@@ -109,11 +94,11 @@ impl Cluster {
     pub fn follower_lag(&mut self) -> Duration {
         self.settle();
         let leader = self.leader();
-        let index = self.at(leader).status().committed + 1;
-        self.at(leader).send_request("write-once");
+        let index = self.member(leader).status().committed + 1;
+        self.member(leader).send_request("write-once");
         let written_at = Instant::now();
         for id in self.writers().filter(|id| *id != leader) {
-            while self.at(id).status().applied < index {
+            while self.member(id).status().applied < index {
                 assert!(written_at.elapsed() < TIMEOUT, "replica {id} is lagging");
                 thread::sleep(Duration::from_micros(50));
             }
@@ -125,7 +110,7 @@ impl Cluster {
     pub fn cpu_time(&mut self) -> Duration {
         let micros = self
             .writers()
-            .map(|id| integer(&self.at(id).send_request("cpu")));
+            .map(|id| integer(&self.member(id).send_request("cpu")));
         Duration::from_micros(micros.sum())
     }
 
@@ -140,13 +125,13 @@ impl Cluster {
     }
 
     /// Returns the member with this id.
-    pub fn at(&mut self, id: u64) -> &mut Member {
+    pub fn member(&mut self, id: u64) -> &mut Member {
         &mut self.members[id as usize - 1]
     }
 
     /// Restarts a killed member with its existing data.
     pub fn restart(&mut self, id: u64) {
-        *self.at(id) = self.spawn(id);
+        *self.member(id) = self.spawn(id);
     }
 
     fn spawn(&self, id: u64) -> Member {
@@ -194,14 +179,7 @@ impl Drop for Cluster {
 impl Member {
     /// Returns the member's status.
     pub fn status(&mut self) -> MemberStatus {
-        let response = self.send_request("status");
-        MemberStatus {
-            is_leader: response["leads"] == true,
-            leader: integer(&response["leader"]),
-            term: integer(&response["term"]),
-            committed: integer(&response["committed"]),
-            applied: integer(&response["applied"]),
-        }
+        serde_json::from_value(self.send_request("status")).expect("status should be valid")
     }
 
     /// Measures writes through this member for `time`, from `clients` concurrent clients with one
@@ -219,25 +197,18 @@ impl Member {
     pub fn run(&mut self, operation: &str, clients: u64, time: Duration) -> WriteStats {
         let response =
             self.send_request(&format!("run {operation} {clients} {}", time.as_millis()));
-        let number = |name: &str| response[name].as_f64().expect("value should be a number");
-        WriteStats {
-            count: number("count"),
-            rate: number("rate"),
-            median_us: number("median_us"),
-            p99_us: number("p99_us"),
-            syncs: number("flushes"),
-        }
+        serde_json::from_value(response).expect("statistics should be valid")
     }
 
     /// Starts a background load of `clients` clients, which runs until
-    /// [`end_load`](Self::end_load).
-    pub fn begin_load(&mut self, clients: u64) {
-        self.send_request(&format!("begin {clients}"));
+    /// [`stop_load`](Self::stop_load).
+    pub fn start_load(&mut self, clients: u64) {
+        self.send_request(&format!("start-load {clients}"));
     }
 
-    /// Ends the load.
-    pub fn end_load(&mut self) {
-        self.send_request("end");
+    /// Stops the background load.
+    pub fn stop_load(&mut self) {
+        self.send_request("stop-load");
     }
 
     /// Starts proposing writes repeatedly until a write succeeds. Use
@@ -300,8 +271,11 @@ fn free_addresses() -> String {
     let sockets: Vec<TcpListener> = (0..REPLICAS)
         .map(|_| TcpListener::bind("127.0.0.1:0").expect("a port should be free"))
         .collect();
-    let addresses = sockets
-        .iter()
-        .map(|socket| socket.local_addr().expect("bound").to_string());
+    let addresses = sockets.iter().map(|socket| {
+        socket
+            .local_addr()
+            .expect("socket should be bound")
+            .to_string()
+    });
     addresses.collect::<Vec<_>>().join(",")
 }

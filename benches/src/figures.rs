@@ -31,8 +31,12 @@ impl Spread {
     /// Summarizes the ratios of paired rounds. Each round is compared only with the round that ran
     /// immediately before or after it, because the speed of a shared host varies from minute to
     /// minute.
-    pub fn of_ratios(above: &[f64], below: &[f64]) -> Self {
-        let ratios: Vec<f64> = above.iter().zip(below).map(|(a, b)| a / b).collect();
+    pub fn of_ratios(numerators: &[f64], denominators: &[f64]) -> Self {
+        let ratios: Vec<f64> = numerators
+            .iter()
+            .zip(denominators)
+            .map(|(a, b)| a / b)
+            .collect();
         Self::of(&ratios)
     }
 }

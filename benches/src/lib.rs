@@ -9,8 +9,8 @@ mod report;
 mod temp;
 mod transfer;
 
-pub use child::{Counter, WriteStats, run_replica_if_child};
-pub use cluster::{Cluster, Member, MemberStatus};
+pub use child::{Counter, MemberStatus, WriteStats, run_replica_if_child};
+pub use cluster::{Cluster, Member};
 pub use figures::{Spread, median};
 pub use options::Options;
 pub use report::{Bound, Report};

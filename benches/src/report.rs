@@ -67,7 +67,7 @@ impl Report {
     }
 
     /// Reports a measurement that must satisfy `bound`.
-    pub fn bar(&mut self, name: &str, unit: &str, spread: Spread, bound: Bound) {
+    pub fn check(&mut self, name: &str, unit: &str, spread: Spread, bound: Bound) {
         let met = bound.holds(spread.median);
         self.missed += u32::from(!met);
         let verdict = if met { "met" } else { "MISSED" };
@@ -87,6 +87,10 @@ impl Report {
         if self.json {
             println!("{}", Value::Object(self.figures));
         }
-        ExitCode::from(u8::from(self.missed > 0))
+        if self.missed == 0 {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        }
     }
 }

@@ -38,7 +38,8 @@ fn main() -> ExitCode {
         "--after",
         std::env::current_exe().expect("current executable should have a path"),
     );
-    let [mut old, mut new] = [BTreeMap::new(), BTreeMap::new()];
+    let mut old = BTreeMap::new();
+    let mut new = BTreeMap::new();
     // Restart the clusters several times to average out random effects, such as file placement,
     // that stay constant for the lifetime of a cluster.
     for _ in 0..options.or("--starts", 5) {
@@ -72,16 +73,16 @@ fn measure(mut sides: [Side<'_>; 2], options: &Options) {
     for _ in 0..options.or("--rounds", 4) {
         for (operation, counts) in WORKLOADS {
             for clients in counts {
-                sides
-                    .iter_mut()
-                    .for_each(|side| side.run(operation, *clients, time));
+                for side in &mut sides {
+                    side.run(operation, *clients, time);
+                }
             }
         }
         // Alternate which side goes first.
         sides.reverse();
     }
     for side in &mut sides {
-        let transfer = side.cluster.at(1).transfer_snapshot();
+        let transfer = side.cluster.member(1).transfer_snapshot();
         side.record("snapshot transfer at 150 ms", "s", transfer.as_secs_f64());
     }
     sides.iter_mut().for_each(Side::fail_over);
@@ -91,7 +92,7 @@ impl Side<'_> {
     fn run(&mut self, operation: &str, clients: u64, time: Duration) {
         let leader = self.cluster.leader();
         let cpu_before = self.cluster.cpu_time();
-        let stats = self.cluster.at(leader).run(operation, clients, time);
+        let stats = self.cluster.member(leader).run(operation, clients, time);
         let cpu_micros = (self.cluster.cpu_time() - cpu_before).as_secs_f64() * 1e6;
         for (figure, unit, value) in [
             ("median", "us", stats.median_us),
@@ -110,8 +111,8 @@ impl Side<'_> {
     fn fail_over(&mut self) {
         let leader = self.cluster.leader();
         let started_at = Instant::now();
-        self.cluster.at(leader).kill();
-        let follower = self.cluster.at(leader % 3 + 1);
+        self.cluster.member(leader).kill();
+        let follower = self.cluster.member(leader % 3 + 1);
         follower.probe();
         follower.wait_for_probe();
         self.record("failover", "ms", started_at.elapsed().as_secs_f64() * 1e3);

@@ -47,49 +47,48 @@ fn measure_failovers(cluster: &mut Cluster, report: &mut Report, rounds: u32) {
     let mut killed = Vec::new();
     let mut paused = Vec::new();
     for _ in 0..rounds {
-        killed.push(gap(cluster, Fault::Kill));
-        paused.push(gap(cluster, Fault::Pause));
+        killed.push(measure_failover(cluster, Fault::Kill));
+        paused.push(measure_failover(cluster, Fault::Pause));
     }
-    let bound = Bound::AtMost(PAUSE_MILLIS_MAX);
-    report.bar(
+    report.check(
         "kill -9 of the leader to the next write",
         "ms",
         Spread::of(&killed),
         Bound::AtMost(CRASH_MILLIS_MAX),
     );
-    report.bar(
+    report.check(
         "SIGSTOP of the leader to the next write",
         "ms",
         Spread::of(&paused),
-        bound,
+        Bound::AtMost(PAUSE_MILLIS_MAX),
     );
 }
 
 /// Kills or pauses the leader, and returns the milliseconds until each of the other replicas has
 /// acknowledged a new write. Restores the old leader afterward.
-fn gap(cluster: &mut Cluster, fault: Fault) -> f64 {
+fn measure_failover(cluster: &mut Cluster, fault: Fault) -> f64 {
     cluster.settle();
     let leader = cluster.leader();
-    cluster.at(leader).begin_load(CLIENTS);
+    cluster.member(leader).start_load(CLIENTS);
     thread::sleep(UNDER_LOAD);
     let others: Vec<u64> = cluster.writers().filter(|id| *id != leader).collect();
     let started_at = Instant::now();
     match fault {
-        Fault::Kill => cluster.at(leader).kill(),
-        Fault::Pause => cluster.at(leader).pause(),
+        Fault::Kill => cluster.member(leader).kill(),
+        Fault::Pause => cluster.member(leader).pause(),
     }
     for id in &others {
-        cluster.at(*id).probe();
+        cluster.member(*id).probe();
     }
     for id in &others {
-        cluster.at(*id).wait_for_probe();
+        cluster.member(*id).wait_for_probe();
     }
     let waited = started_at.elapsed();
     match fault {
         Fault::Kill => cluster.restart(leader),
         Fault::Pause => {
-            cluster.at(leader).resume();
-            cluster.at(leader).end_load();
+            cluster.member(leader).resume();
+            cluster.member(leader).stop_load();
         }
     }
     waited.as_secs_f64() * 1e3
@@ -105,16 +104,16 @@ fn paused_follower(cluster: &mut Cluster, report: &mut Report, options: &Options
     for _ in 0..options.or("--rounds", 7) {
         cluster.settle();
         let leader = cluster.leader();
-        with_all.push(cluster.at(leader).write(clients, TIME).rate);
+        with_all.push(cluster.member(leader).write(clients, TIME).rate);
         let mut followers = cluster.ids().filter(|id| *id != leader);
         let follower = followers.next().expect("cluster should have a follower");
-        cluster.at(follower).pause();
-        with_two.push(cluster.at(leader).write(clients, TIME).rate);
-        cluster.at(follower).resume();
+        cluster.member(follower).pause();
+        with_two.push(cluster.member(leader).write(clients, TIME).rate);
+        cluster.member(follower).resume();
     }
     report.figure("rate with all three", "writes/s", Spread::of(&with_all));
     report.figure("with a follower paused", "writes/s", Spread::of(&with_two));
-    report.bar(
+    report.check(
         "with a follower paused, over all three",
         "times",
         Spread::of_ratios(&with_two, &with_all),
@@ -126,22 +125,21 @@ fn paused_follower(cluster: &mut Cluster, report: &mut Report, options: &Options
 fn no_faults(cluster: &mut Cluster, report: &mut Report, options: &Options) {
     let minutes: f64 = options.or("--minutes", 5.0);
     let leader = cluster.leader();
-    let before = cluster.at(leader).status();
-    cluster.at(leader).begin_load(options.or("--clients", 64));
+    let before = cluster.member(leader).status();
+    cluster
+        .member(leader)
+        .start_load(options.or("--clients", 64));
     let started_at = Instant::now();
-    let time = Duration::from_secs_f64(minutes * 60.0);
-    while started_at.elapsed() < time {
-        thread::sleep(Duration::from_secs(1).min(time));
-    }
-    let terms = cluster.ids().map(|id| cluster.at(id).status().term);
+    thread::sleep(Duration::from_secs_f64(minutes * 60.0));
+    let terms = cluster.ids().map(|id| cluster.member(id).status().term);
     let elections = terms.max().expect("cluster should have members") - before.term;
-    let writes = cluster.at(leader).status().committed - before.committed;
-    cluster.at(leader).end_load();
+    let writes = cluster.member(leader).status().committed - before.committed;
+    cluster.member(leader).stop_load();
     let rate = writes as f64 / started_at.elapsed().as_secs_f64();
     report.figure("rate meanwhile", "writes/s", Spread::of(&[rate]));
     report.figure("for", "minutes", Spread::of(&[minutes]));
     let found = Spread::of(&[elections as f64]);
-    report.bar(
+    report.check(
         "elections that nothing caused",
         "",
         found,

@@ -54,7 +54,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
 
     let mut report = Report::new("snapshot_memory", &options);
     let target = Bound::AtMost(1_540.0);
-    report.bar("peak memory", "MB", Spread::of(&peaks), target);
+    report.check("peak memory", "MB", Spread::of(&peaks), target);
     Ok(report.finish())
 }
 

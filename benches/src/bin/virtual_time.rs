@@ -45,7 +45,7 @@ async fn main() -> ExitCode {
     })
     .await;
     let mut report = Report::new("virtual_time", &options);
-    report.bar(
+    report.check(
         "a virtual hour",
         "s",
         Spread::of(&seconds),

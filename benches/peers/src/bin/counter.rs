@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let arguments = Vec::from_iter(std::env::args());
+    let arguments: Vec<_> = std::env::args().collect();
     let [_, id, dir, addresses @ ..] = &arguments[..] else {
         return Err("usage: counter ID DIRECTORY ADDRESS...".into());
     };
@@ -32,15 +32,17 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let command = Bytes::from(command);
         let start = Instant::now();
         let period = Duration::from_millis(millis);
-        let tasks = JoinSet::from_iter((0..clients).map(|number| {
-            let pause = Duration::from_millis(pause * number / clients);
-            client(
-                replica.clone(),
-                command.clone(),
-                pause,
-                start + period..start + 2 * period,
-            )
-        }));
+        let tasks: JoinSet<_> = (0..clients)
+            .map(|number| {
+                let pause = Duration::from_millis(pause * number / clients);
+                client(
+                    replica.clone(),
+                    command.clone(),
+                    pause,
+                    start + period..start + 2 * period,
+                )
+            })
+            .collect();
         let mut latencies = tasks.join_all().await.concat();
         latencies.sort_unstable();
         let is_leader = replica.status().state == State::Leader;

@@ -130,7 +130,7 @@ pub fn run_probe_if_child() {
 }
 
 fn probe(path: &Path) -> io::Result<()> {
-    let file = written_file(path)?;
+    let file = create_zeroed_file(path)?;
     let listener = TcpListener::bind("127.0.0.1:0")?;
     println!("{}", listener.local_addr()?);
     thread::spawn(move || echo(listener));
@@ -149,7 +149,7 @@ fn probe(path: &Path) -> io::Result<()> {
 }
 
 /// Creates a preallocated, zero-filled file, so that syncs do not have to update its metadata.
-fn written_file(path: &Path) -> io::Result<File> {
+fn create_zeroed_file(path: &Path) -> io::Result<File> {
     let mut options = OpenOptions::new();
     let file = options
         .read(true)

@@ -33,7 +33,7 @@ fn main() -> ExitCode {
     let mut cluster = Cluster::start(dir);
     let leader = cluster.leader();
     // Warm up, so that the first WAL segments are allocated.
-    cluster.at(leader).write(CLIENTS[1], time);
+    cluster.member(leader).write(CLIENTS[1], time);
     let mut floors = Vec::new();
     let mut lags = Vec::new();
     let mut results = vec![Vec::new(); CLIENTS.len()];
@@ -41,13 +41,13 @@ fn main() -> ExitCode {
         floors.push(floor.measure(time));
         lags.push(cluster.follower_lag().as_secs_f64() * 1e3);
         for (clients, results) in CLIENTS.iter().zip(&mut results) {
-            results.push(cluster.at(leader).write(*clients, time));
+            results.push(cluster.member(leader).write(*clients, time));
         }
     }
     let mut report = Report::new("durable", &options);
     summarize(&mut report, &floors, &results);
     let limit = Bound::AtMost(FOLLOWER_LAG_MAX_MS);
-    report.bar("idle cluster: follower lag", "ms", Spread::of(&lags), limit);
+    report.check("idle cluster: follower lag", "ms", Spread::of(&lags), limit);
     report.finish()
 }
 
@@ -88,7 +88,7 @@ fn summarize(report: &mut Report, floors: &[floor::Round], results: &[Vec<WriteS
     }
     let medians: Vec<f64> = results[0].iter().map(|result| result.median_us).collect();
     let ratio = Spread::of_ratios(&medians, &floor);
-    report.bar(
+    report.check(
         "1 client's median over the floor",
         "times",
         ratio,

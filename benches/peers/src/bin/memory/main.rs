@@ -35,7 +35,7 @@ fn main() -> ExitCode {
     let clients: Option<u64> = options.find("--clients");
     let clients = clients.map_or(CLIENTS.to_vec(), |count| vec![count]);
     let only: Option<String> = options.find("--only");
-    let runs = |side: &str| only.as_ref().is_none_or(|only| only == side);
+    let is_selected = |side: &str| only.as_ref().is_none_or(|only| only == side);
     let runtimes = Runtimes::start(options.has("--one-runtime"));
     let mut report = Report::new("memory", &options);
     for clients in clients {
@@ -46,10 +46,10 @@ fn main() -> ExitCode {
         let mut ours = Vec::new();
         let mut theirs = Vec::new();
         for _ in 0..rounds {
-            if runs("openraft") {
+            if is_selected("openraft") {
                 theirs.push(measure_openraft(&runtimes, clients, time));
             }
-            if runs("ours") {
+            if is_selected("ours") {
                 ours.push(runtimes.clients.block_on(measure_ours(clients, time)));
             }
         }
@@ -75,14 +75,23 @@ struct Runtimes {
 
 impl Runtimes {
     fn start(is_shared: bool) -> Self {
-        let of = |threads: Option<usize>| {
+        let build = |threads: Option<usize>| {
             let mut builder = Builder::new_multi_thread();
-            threads.map(|count| builder.worker_threads(count));
+            if let Some(count) = threads {
+                builder.worker_threads(count);
+            }
             builder.enable_all().build().expect("runtime should start")
         };
-        Self {
-            clients: of((!is_shared).then_some(1)),
-            openraft: (!is_shared).then(|| of(Some(16))),
+        if is_shared {
+            Self {
+                clients: build(None),
+                openraft: None,
+            }
+        } else {
+            Self {
+                clients: build(Some(1)),
+                openraft: Some(build(Some(16))),
+            }
         }
     }
 }

@@ -40,8 +40,8 @@ impl Cluster {
     }
 
     fn find_leader(&self) -> Option<Replica<Machine>> {
-        let mut replicas = self.replicas.iter();
-        replicas
+        self.replicas
+            .iter()
             .find(|replica| replica.status().state == State::Leader)
             .cloned()
     }
