@@ -74,20 +74,22 @@ impl Cluster {
     }
 
     /// Reserves the ID of an additional replica, unless there are too many.
-    pub fn new_id(&self) -> Option<u64> {
+    pub fn reserve_id(&self) -> Option<u64> {
         let mut state = self.state();
         let id = state.highest_id + 1;
-        (state.replicas.len() < REPLICAS_MAX && id <= ID_MAX).then(|| {
-            state.replicas.insert(id, None);
-            state.highest_id = id;
-            id
-        })
+        if state.replicas.len() >= REPLICAS_MAX || id > ID_MAX {
+            return None;
+        }
+        state.replicas.insert(id, None);
+        state.highest_id = id;
+        Some(id)
     }
 
     /// Kills a replica's process, which gets no chance to clean up.
     pub fn kill(&self, id: u64) {
-        // The election may be over before the process is gone, and must appear after its cause.
-        self.show(
+        // Add the event first, so that it precedes the election in the timeline. The election can
+        // finish before the process has exited.
+        self.add_event(
             true,
             format!("Replica {id} was killed (SIGKILL)."),
             format!("副本 {id} 已被杀死（SIGKILL）。"),
@@ -101,7 +103,7 @@ impl Cluster {
     /// Deletes everything that a killed replica has stored.
     pub fn wipe(&self, id: u64) -> Result<(), DemoError> {
         fs::remove_dir_all(self.disk(id)).map_err(DemoError::system("wipe a disk"))?;
-        self.show(
+        self.add_event(
             false,
             format!("The disk of replica {id} was wiped."),
             format!("副本 {id} 的磁盘已被清空。"),
@@ -120,7 +122,7 @@ impl Cluster {
         } else {
             Condition::Runs
         };
-        self.change(id, condition, |process| process.set_paused(is_paused))
+        self.set_condition(id, condition, |process| process.set_paused(is_paused))
     }
 
     pub async fn set_partitioned(&self, id: u64, is_partitioned: bool) -> io::Result<()> {
@@ -130,10 +132,10 @@ impl Cluster {
         } else {
             Condition::Runs
         };
-        self.change(id, condition, |_| Ok(()))
+        self.set_condition(id, condition, |_| Ok(()))
     }
 
-    fn change(
+    fn set_condition(
         &self,
         id: u64,
         to: Condition,
@@ -186,8 +188,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Adds an event to the dashboard's timeline. A cause can explain a leader change.
-    pub fn show(&self, is_cause: bool, en: String, zh: String) {
+    /// Adds an event to the dashboard's timeline. If `is_cause` is set, the dashboard may show it
+    /// as the cause of a leader change.
+    pub fn add_event(&self, is_cause: bool, en: String, zh: String) {
         self.state().events.push(PageEvent {
             time: littleraft_dashboard::now(),
             replica: None,

@@ -110,7 +110,7 @@ pub async fn perform(cluster: &Cluster, action: Action) -> ActionResult<Outcome>
 
 fn add(cluster: &Cluster) -> ActionResult<(String, String)> {
     let too_many = || format!("the demo supports at most {REPLICAS_MAX} replicas");
-    let id = cluster.new_id().ok_or_else(too_many)?;
+    let id = cluster.reserve_id().ok_or_else(too_many)?;
     cluster.start(id)?;
     let en = "is joining with an empty disk, and becomes a voter once it has caught up";
     Ok(announce(
@@ -126,7 +126,7 @@ fn add(cluster: &Cluster) -> ActionResult<(String, String)> {
 fn announce(cluster: &Cluster, id: u64, is_cause: bool, en: &str, zh: &str) -> (String, String) {
     let en = format!("Replica {id} {en}.");
     let zh = format!("副本 {id} {zh}。");
-    cluster.show(is_cause, en.clone(), zh.clone());
+    cluster.add_event(is_cause, en.clone(), zh.clone());
     (en, zh)
 }
 

@@ -35,11 +35,14 @@ struct Replicas(Arc<Cluster>);
 
 impl Peers for Replicas {
     fn urls(&self) -> Vec<String> {
-        let ids = self.0.ids().into_iter();
-        ids.map(|id| self.0.client.url(id, "dashboard")).collect()
+        self.0
+            .ids()
+            .into_iter()
+            .map(|id| self.0.client.url(id, "dashboard"))
+            .collect()
     }
 
-    /// Adds what only the parent process knows: why a replica is silent.
+    /// Adds the reason why a replica does not respond, which only the parent process has.
     fn adjust(&self, frame: &mut Frame) {
         frame.events.extend(self.0.take_events());
         for replica in &mut frame.replicas {
@@ -50,8 +53,7 @@ impl Peers for Replicas {
                 (Ok(failed), _) => failed,
             };
         }
-        let replicas = &mut frame.replicas;
-        replicas.retain(|replica| {
+        frame.replicas.retain(|replica| {
             replica.part != MemberRole::None || replica.condition != Condition::Down
         });
     }

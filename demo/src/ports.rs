@@ -38,16 +38,17 @@ impl Ports {
 
     /// Returns the address of a replica's HTTP API.
     pub fn http(self, id: u64) -> SocketAddr {
+        assert!((1..=ID_MAX).contains(&id), "invalid replica ID {id}");
         self.address(id)
     }
 
     /// Returns the address at which a replica receives Raft messages.
     pub fn raft(self, id: u64) -> SocketAddr {
+        assert!((1..=ID_MAX).contains(&id), "invalid replica ID {id}");
         self.address(ID_MAX + 1 + id)
     }
 
     fn address(self, offset: u64) -> SocketAddr {
-        assert!(offset < RANGE.into(), "the ID should be at most {ID_MAX}");
         (Ipv4Addr::LOCALHOST, self.0 + offset as u16).into()
     }
 }

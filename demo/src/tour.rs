@@ -11,7 +11,7 @@ use crate::workload::{CLIENTS, Ledger, Workload};
 
 /// The time after which a step is considered to hang.
 const TIMEOUT: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The number of writes between two failures.
 const WRITES_PER_STEP: usize = 300;
 
@@ -39,7 +39,7 @@ async fn elect(cluster: &Cluster) -> Result<(), DemoError> {
 async fn write(cluster: &Arc<Cluster>) -> Result<Workload, DemoError> {
     println!("\n2. Write");
     let workload = Workload::recorded(cluster);
-    let writes = more_writes(cluster, &workload).await?;
+    let writes = wait_for_writes(cluster, &workload).await?;
     println!("   {CLIENTS} clients have written {writes} keys through all three replicas.");
     println!("   A write is acknowledged once two replicas have synced it to disk.");
     println!("   The clients keep writing during the next steps.");
@@ -60,7 +60,7 @@ async fn kill_leader(cluster: &Cluster, workload: &Workload) -> Result<u64, Demo
     let (leader, term) = leader(cluster).await?;
     println!("   Replica {killed} was killed (SIGKILL), and replica {leader} leads term {term}.");
     println!("   The next write was acknowledged {failover:.0?} after the kill.");
-    let writes = more_writes(cluster, workload).await?;
+    let writes = wait_for_writes(cluster, workload).await?;
     println!("   Two of three replicas are a majority, so they accepted {writes} more writes.");
     Ok(killed)
 }
@@ -84,7 +84,7 @@ async fn wipe_disk(cluster: &Cluster, workload: &Workload) -> Result<(), DemoErr
     println!("   It has forgotten its votes and its entries, so it must not vote for now.");
     let time = catch_up(cluster, id).await?;
     println!("   It has received the data from the leader, and votes again after {time:.0?}.");
-    more_writes(cluster, workload).await?;
+    wait_for_writes(cluster, workload).await?;
     Ok(())
 }
 
@@ -123,7 +123,7 @@ async fn catch_up(cluster: &Cluster, id: u64) -> Result<Duration, DemoError> {
     .await
 }
 
-async fn more_writes(cluster: &Cluster, workload: &Workload) -> Result<usize, DemoError> {
+async fn wait_for_writes(cluster: &Cluster, workload: &Workload) -> Result<usize, DemoError> {
     let before = workload.acknowledged();
     until(cluster, "writes", async || {
         Some(workload.acknowledged() - before).filter(|&writes| writes >= WRITES_PER_STEP)
@@ -143,7 +143,7 @@ async fn until<T>(
         if let Some(value) = attempt().await {
             return Ok(value);
         }
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
     Err(DemoError::Timeout(goal))
 }

@@ -59,8 +59,11 @@ impl Workload {
                 }
             }
         });
-        let _clients = clients.collect();
-        Self { ledger, _clients }
+        let clients = clients.collect();
+        Self {
+            ledger,
+            _clients: clients,
+        }
     }
 
     pub fn acknowledged(&self) -> usize {

@@ -1,5 +1,6 @@
-//! Converts the state of the cluster to JSON. A replica has the fields of the dashboard's replicas,
-//! so that the dashboard's components can draw it.
+//! Converts the state of the cluster to JSON. A replica uses the keys and values of
+//! `littleraft_dashboard::frame::Replica`, such as `part` for its membership role, so that the
+//! dashboard's components can draw it.
 
 use littleraft_core::State;
 use littleraft_scenario::{EntryView, MessageView, ReplicaView, Violation, World};
@@ -7,11 +8,14 @@ use serde_json::{Value, json};
 
 /// Describes the cluster after a run whose commands have produced the `transcripts`.
 pub fn response(world: &mut World, transcripts: Vec<Vec<String>>) -> Value {
+    let replicas: Value = world.replicas().iter().map(replica).collect();
+    let messages: Value = world.messages().iter().map(message).collect();
+    let violations: Value = world.violations().iter().map(violation).collect();
     json!({
-        "replicas": Vec::from_iter(world.replicas().iter().map(replica)),
-        "messages": Vec::from_iter(world.messages().iter().map(message)),
+        "replicas": replicas,
+        "messages": messages,
         "cut": world.cut_links(),
-        "violations": Vec::from_iter(world.violations().iter().map(violation)),
+        "violations": violations,
         "transcripts": transcripts,
     })
 }
@@ -27,7 +31,7 @@ fn replica(replica: &ReplicaView) -> Value {
         "vote": replica.vote,
         "isDiskHung": replica.is_disk_hung,
         "snapshot": replica.snapshot_index,
-        "entries": Vec::from_iter(replica.entries.iter().map(entry)),
+        "entries": replica.entries.iter().map(entry).collect::<Value>(),
         "log": {
             "written": replica.snapshot_index + replica.entries.len() as u64,
             "flushed": replica.durable,
