@@ -79,7 +79,9 @@ fn get(address: SocketAddr, path: &str, host: &str) -> (u16, impl Iterator<Item 
     let request = format!("GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n");
     stream.write_all(request.as_bytes()).unwrap();
     let deadline = Instant::now() + TIMEOUT;
-    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    let lines = BufReader::new(stream)
+        .lines()
+        .map(|line| line.expect("response should continue or end before the timeout"));
     let mut lines = lines.inspect(move |line| assert!(Instant::now() < deadline, "{line}"));
     let status = lines.next().unwrap();
     (status.split(' ').nth(1).unwrap().parse().unwrap(), lines)
@@ -94,7 +96,7 @@ fn frames(address: SocketAddr, path: &str) -> impl Iterator<Item = Frame> + use<
 #[test]
 fn dashboards_of_peers_are_merged() {
     let cluster = Cluster::new(3);
-    let addresses = [(); 3].map(|()| free_address());
+    let addresses: [_; 3] = std::array::from_fn(|_| free_address());
     let urls = addresses.map(|address| format!("http://{address}"));
     let start = |id| {
         cluster.serve(
@@ -105,11 +107,12 @@ fn dashboards_of_peers_are_merged() {
     };
     let replicas = [1, 2, 3].map(start);
     let mut frames = frames(addresses[0], "/frames");
-    let reporting = |frame: Frame| {
-        let replicas = frame.replicas.into_iter();
-        Vec::from_iter(
-            replicas.map(|replica| replica.condition == Condition::Runs && !replica.is_inferred),
-        )
+    let reporting = |frame: Frame| -> Vec<bool> {
+        frame
+            .replicas
+            .iter()
+            .map(|replica| replica.condition == Condition::Runs && !replica.is_inferred)
+            .collect()
     };
     assert!(frames.any(|frame| reporting(frame) == [true; 3]));
     replicas[2].stop().wait().unwrap();
@@ -146,7 +149,8 @@ fn joining_replica_is_shown_without_the_reason() {
 fn other_observers_are_kept() {
     let cluster = Cluster::new(1);
     let address = free_address();
-    let [before, after] = [(); 2].map(|()| Arc::new(AtomicBool::new(false)));
+    let before = Arc::new(AtomicBool::new(false));
+    let after = Arc::new(AtomicBool::new(false));
     let observe = |builder: Builder<Fragile>, flag: &Arc<AtomicBool>| {
         let flag = Arc::clone(flag);
         builder.observer(move |_| flag.store(true, Ordering::Relaxed))
@@ -168,7 +172,8 @@ fn dashboard_ends_with_its_replica() {
     let mut frames = frames(address, "/frames");
     assert!(frames.next().is_some());
     drop(replica);
-    frames.for_each(drop);
+    // The stream must end, or `get` panics at its deadline.
+    for _frame in frames {}
 }
 
 #[test]
@@ -185,7 +190,7 @@ fn unknown_hosts_are_rejected_and_streams_are_limited() {
     }
     assert_eq!(get(address, "/", "peer.invalid").0, 200);
     for path in ["/frames", "/reports"] {
-        let streams = Vec::from_iter((0..70).map(|_| get(address, path, "localhost")));
+        let streams: Vec<_> = (0..70).map(|_| get(address, path, "localhost")).collect();
         let open = streams.iter().filter(|(status, _)| *status == 200);
         assert_eq!(open.count(), 64, "{path}");
         drop(streams);
@@ -215,7 +220,7 @@ fn nested_router_shows_a_failure_without_its_data() {
             .any(|replica| replica.state == State::Leader)
     }));
     replica.propose("a secret".into()).wait().unwrap_err();
-    let rest = format!("{:?}", Vec::from_iter(frames));
+    let rest = format!("{:?}", frames.collect::<Vec<_>>());
     assert!(
         rest.contains("stopped after a failure") && !rest.contains("secret"),
         "{rest}"

@@ -29,13 +29,14 @@ pub struct Report {
 
 impl Report {
     pub fn new(run: u64, status: &Status, events: Vec<PageEvent>) -> Self {
-        let members = status.members.iter();
         Self {
             run,
             micros: now_micros(),
             cluster: status.cluster_id,
             replica: replica(status),
-            members: members
+            members: status
+                .members
+                .iter()
                 .map(|member| (member.id.to_string(), role(member)))
                 .collect(),
             members_version: status.members_version,

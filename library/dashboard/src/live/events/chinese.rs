@@ -76,9 +76,9 @@ fn raft(event: &RaftEvent) -> String {
             format!("发起竞选：领导者（{leader}）已关闭连接，并拒绝新的连接")
         }
         RaftEvent::VoteRejected(candidate, reason) => {
-            format!("拒绝投票给 {candidate}：{}", rejected(*reason))
+            format!("拒绝投票给 {candidate}：{}", rejection_reason(*reason))
         }
-        RaftEvent::SteppedDown(reason) => format!("不再担任领导者：{}", stepped_down(*reason)),
+        RaftEvent::SteppedDown(reason) => format!("不再担任领导者：{}", step_down_reason(*reason)),
         RaftEvent::Removed => "被移出了组".to_owned(),
         RaftEvent::Replaced => "被另一个数据目录取代".to_owned(),
         RaftEvent::ClusterLostEntries(at) => format!("在 {at} 处已提交的条目与领导者的不同"),
@@ -86,12 +86,14 @@ fn raft(event: &RaftEvent) -> String {
             "发现副本 {member} 丢失了直到 {at} 的、已经确认过的条目：它的数据目录是从旧拷贝恢复的，或者它的磁盘会丢失\
              已经刷盘的数据；领导者会重新发送这些条目；请更换这个成员"
         ),
-        RaftEvent::Ignored(from, reason) => format!("不再理会副本 {from}：{}", ignored(*reason)),
+        RaftEvent::Ignored(from, reason) => {
+            format!("不再理会副本 {from}：{}", ignore_reason(*reason))
+        }
         other => Event::Raft(other.clone()).to_string(),
     }
 }
 
-fn rejected(reason: VoteRejection) -> String {
+fn rejection_reason(reason: VoteRejection) -> String {
     match reason {
         VoteRejection::HasLeader(Some(leader)) => format!("{leader} 是领导者"),
         VoteRejection::HasLeader(None) => "它答应过一位领导者要等待".to_owned(),
@@ -102,27 +104,24 @@ fn rejected(reason: VoteRejection) -> String {
     }
 }
 
-fn stepped_down(reason: StepDown) -> String {
+fn step_down_reason(reason: StepDown) -> String {
     match reason {
-        StepDown::Transferred(to, reason) => {
-            return match reason {
-                TransferReason::Priority => format!("由优先级更高的 {to} 接任"),
-                TransferReason::Ineligible => format!("它不具备领导资格，由 {to} 接任"),
-                TransferReason::Slow => format!("由更快的 {to} 接任"),
-                _ => format!("应要求由 {to} 接任"),
-            };
-        }
-        StepDown::HigherTerm(by) => return format!("据 {by} 说，有过一次它没有参加的选举"),
-        StepDown::NoContact => "在一个选举超时内，没有得到多数副本的回应",
-        StepDown::HungDisk => "它的磁盘比多数副本的慢了十个选举超时",
-        StepDown::NoProgress => "在五个选举超时内，它既不能提交，也不能移交",
-        StepDown::NotAVoter => "它不再有投票权",
-        other => return format!("{other:?}"),
+        StepDown::Transferred(to, reason) => match reason {
+            TransferReason::Priority => format!("由优先级更高的 {to} 接任"),
+            TransferReason::Ineligible => format!("它不具备领导资格，由 {to} 接任"),
+            TransferReason::Slow => format!("由更快的 {to} 接任"),
+            _ => format!("应要求由 {to} 接任"),
+        },
+        StepDown::HigherTerm(by) => format!("据 {by} 说，有过一次它没有参加的选举"),
+        StepDown::NoContact => "在一个选举超时内，没有得到多数副本的回应".to_owned(),
+        StepDown::HungDisk => "它的磁盘比多数副本的慢了十个选举超时".to_owned(),
+        StepDown::NoProgress => "在五个选举超时内，它既不能提交，也不能移交".to_owned(),
+        StepDown::NotAVoter => "它不再有投票权".to_owned(),
+        other => format!("{other:?}"),
     }
-    .to_owned()
 }
 
-fn ignored(reason: IgnoreReason) -> &'static str {
+fn ignore_reason(reason: IgnoreReason) -> &'static str {
     match reason {
         IgnoreReason::RecipientMismatch => {
             "它的消息是发给另一个集群、副本或数据目录的；更换丢失的磁盘期间这是正常的，否则请核对各成员的地址"

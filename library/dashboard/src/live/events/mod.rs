@@ -61,9 +61,10 @@ fn without_error_text(event: &Event) -> Option<Text> {
         ),
         _ => return None,
     };
-    let en = en.into();
-    let zh = zh.into();
-    Some(Text { en, zh })
+    Some(Text {
+        en: en.into(),
+        zh: zh.into(),
+    })
 }
 
 fn kind(event: &Event) -> Option<Kind> {

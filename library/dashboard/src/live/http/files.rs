@@ -44,12 +44,12 @@ const FILES: &[(&str, &str)] = embed![
 ];
 
 pub fn routes() -> Router {
-    FILES
-        .iter()
-        .fold(Router::new(), |routes, &(name, contents)| {
-            let response = ([(header::CONTENT_TYPE, content_type(name))], contents);
-            routes.route(&format!("/{name}"), get(response))
-        })
+    let mut routes = Router::new();
+    for &(name, contents) in FILES {
+        let response = ([(header::CONTENT_TYPE, content_type(name))], contents);
+        routes = routes.route(&format!("/{name}"), get(response));
+    }
+    routes
 }
 
 fn content_type(name: &str) -> &'static str {

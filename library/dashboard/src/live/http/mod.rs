@@ -45,7 +45,7 @@ struct Shared {
 
 pub fn routes(own: Option<Recorder>, merger: Merger, mode: Mode) -> Router {
     let shared = Shared {
-        _demo_merge: matches!(mode, Mode::Demo { .. }).then(|| merger.running()),
+        _demo_merge: matches!(mode, Mode::Demo { .. }).then(|| merger.get_or_start()),
         browsers: Arc::new(Semaphore::new(STREAMS_MAX)),
         peers: Arc::new(Semaphore::new(STREAMS_MAX)),
         own,
@@ -79,8 +79,8 @@ async fn about(State(shared): State<Arc<Shared>>) -> Json<Mode> {
 
 /// Streams the state of the cluster to a browser, as server-sent events.
 async fn frames(State(shared): State<Arc<Shared>>) -> Response {
-    limited(&shared.browsers, async {
-        let frames = shared.merger.running().frames().await;
+    respond_with_permit(&shared.browsers, async {
+        let frames = shared.merger.get_or_start().frames().await;
         let events = frames.map(|frame| {
             let event = Event::default().json_data(frame);
             Ok::<_, Infallible>(event.expect("frame should serialize to JSON"))
@@ -93,13 +93,18 @@ async fn frames(State(shared): State<Arc<Shared>>) -> Response {
 /// Streams the state of this replica to the dashboard of another member.
 async fn reports(State(shared): State<Arc<Shared>>) -> Response {
     match &shared.own {
-        Some(own) => limited(&shared.peers, async { own.reports().into_response() }).await,
+        Some(own) => {
+            respond_with_permit(&shared.peers, async { own.reports().into_response() }).await
+        }
         None => StatusCode::NOT_FOUND.into_response(),
     }
 }
 
 /// Holds one of `permits` until the body of the response is dropped.
-async fn limited(permits: &Arc<Semaphore>, response: impl Future<Output = Response>) -> Response {
+async fn respond_with_permit(
+    permits: &Arc<Semaphore>,
+    response: impl Future<Output = Response>,
+) -> Response {
     let Ok(permit) = Arc::clone(permits).try_acquire_owned() else {
         let text = format!("too many open dashboards (limit: {STREAMS_MAX})\n");
         return (StatusCode::SERVICE_UNAVAILABLE, text).into_response();

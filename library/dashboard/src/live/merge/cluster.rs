@@ -9,7 +9,7 @@ use crate::frame::{Condition, Follower, Frame, MemberRole, PageEvent, Replica, S
 use crate::live::report::Report;
 
 /// The time after which a report is outdated. Members report ten times per second.
-const SILENCE: Duration = Duration::from_millis(2500);
+const REPORT_TIMEOUT: Duration = Duration::from_millis(2500);
 
 #[derive(Default)]
 pub struct ClusterState {
@@ -31,7 +31,8 @@ struct Latest {
 
 impl Latest {
     fn is_current(&self) -> bool {
-        self.received_at.is_some_and(|at| at.elapsed() < SILENCE)
+        self.received_at
+            .is_some_and(|at| at.elapsed() < REPORT_TIMEOUT)
     }
 }
 
@@ -39,8 +40,11 @@ impl ClusterState {
     pub fn update(&mut self, (source, batch): Update) {
         let Some(batch) = batch else {
             self.has_own_replica_stopped |= source == Source::Own;
-            let affected = self.latest.values_mut();
-            for latest in affected.filter(|latest| latest.source == source) {
+            for latest in self
+                .latest
+                .values_mut()
+                .filter(|latest| latest.source == source)
+            {
                 latest.received_at = None;
             }
             return;
@@ -68,8 +72,8 @@ impl ClusterState {
         if *source == Source::Own {
             self.set_own_cluster(report.cluster);
         }
-        let clusters = [self.own_cluster, report.cluster];
-        let is_foreign = !clusters.contains(&0) && clusters[0] != clusters[1];
+        let is_foreign =
+            self.own_cluster != 0 && report.cluster != 0 && report.cluster != self.own_cluster;
         let is_repeated = self.latest.get(&report.replica.id).is_some_and(|latest| {
             latest.report.run == report.run && latest.report.micros >= report.micros
         });
@@ -89,7 +93,9 @@ impl ClusterState {
 
     /// Returns a frame with all members, and with the other replicas that still report.
     pub fn frame(&mut self, time: f64, has_peers: bool) -> Frame {
-        let newest = (self.latest.values())
+        let newest = self
+            .latest
+            .values()
             .max_by_key(|latest| (latest.is_current(), latest.report.members_version));
         let no_members = BTreeMap::new();
         let members = newest.map_or(&no_members, |newest| &newest.report.members);

@@ -55,7 +55,7 @@ impl Merger {
     }
 
     /// Returns the merge task, and starts it if necessary.
-    pub fn running(&self) -> Arc<Merge> {
+    pub fn get_or_start(&self) -> Arc<Merge> {
         let mut running = self.running.lock();
         running.upgrade().unwrap_or_else(|| {
             let frames = Arc::new(Feed::new(HISTORY_MAX));
@@ -84,6 +84,7 @@ impl Merge {
         drop(self.has_history.clone().wait_for(|loaded| *loaded).await);
         let (history, future) = self.frames.subscribe();
         stream::iter(history).chain(future).inspect(move |_| {
+            // The stream owns `self`, which keeps the merge task running.
             let _merge = &self;
         })
     }
@@ -153,8 +154,9 @@ impl MergeTask {
         let mut frame = self.cluster.frame(time, has_peers);
         self.peers.adjust(&mut frame);
         // Sorting by length first puts 10 after 9.
-        let replicas = &mut frame.replicas;
-        replicas.sort_by_key(|replica| (replica.name.len(), replica.name.clone()));
+        frame
+            .replicas
+            .sort_by_key(|replica| (replica.name.len(), replica.name.clone()));
         frame.events.sort_by(|a, b| a.time.total_cmp(&b.time));
         let has_events = !frame.events.is_empty();
         self.frames.publish(frame, has_events);
