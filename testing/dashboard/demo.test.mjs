@@ -9,8 +9,11 @@ before(async () => { browser = await openBrowser(); });
 after(() => browser.close());
 
 test('inapplicable buttons are disabled', () => withPage(browser, { mode: 'demo', conditions: { 2: 'paused' } }, {}, async page => {
-  const off = name => page.getByRole('button', { name, exact: true }).and(page.locator('[aria-disabled="true"]')).count();
-  assert.deepEqual([await off('Replace ada'), await off('Kill ada'), await off('Resume cara'), await off('Isolate cara')], [1, 0, 0, 1]);
+  const expected = { 'Replace ada': 'true', 'Kill ada': null, 'Resume cara': null, 'Isolate cara': 'true' };
+  for (const [name, disabled] of Object.entries(expected)) {
+    const button = page.getByRole('button', { name, exact: true });
+    assert.equal(await button.getAttribute('aria-disabled'), disabled, name);
+  }
 }));
 
 test('a replica can be added', () => withPage(browser, { mode: 'demo' }, {}, async page => {
@@ -23,14 +26,15 @@ test('a key can be written, read and watched, and the commands are quoted', () =
   await page.getByLabel('Key', { exact: true }).fill('a key');
   await page.getByLabel('Value', { exact: true }).fill("it's");
   await page.getByText(`/keys/a%20key --data-raw 'it'\\''s'`).waitFor();
-  const answers = page.getByRole('log', { name: 'Responses' });
+  const responses = page.getByRole('log', { name: 'Responses' });
   await page.getByRole('button', { name: 'Put', exact: true }).click();
-  await answers.getByText('Done: put a key.').waitFor();
+  await responses.getByText('Done: put a key.').waitFor();
   await page.getByRole('button', { name: 'Get', exact: true }).click();
-  await answers.getByText("a key = it's").waitFor();
+  await responses.getByText("a key = it's").waitFor();
   await page.getByRole('button', { name: 'Watch', exact: true }).click();
   await page.getByLabel('Value', { exact: true }).fill('new');
   await page.getByRole('button', { name: 'Put', exact: true }).click();
-  await answers.getByText('a key = new').waitFor();
+  await responses.getByText('a key = new').waitFor();
   await page.getByRole('button', { name: 'Stop watching' }).click();
+  await page.getByRole('button', { name: 'Watch', exact: true }).waitFor();
 }));

@@ -10,34 +10,39 @@ const types = { html: 'text/html', css: 'text/css', js: 'text/javascript', svg: 
 const policy = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'";
 
 /** Starts a server. `options` configure the cluster, and `events` is the length of its history. */
-export async function serve({ mode = 'watch', port = 0, events = 56, every = 150, ...options } = {}) {
-  const group = { term: termAfter(events), ...options, entries: 12345 };
+export async function serve({ mode = 'watch', port = 0, events = 56, intervalMs = 150, ...options } = {}) {
+  const cluster = { term: termAfter(events), ...options, entries: 12345 };
   const streams = new Set();
-  let done = past(events, Date.now() - 1000, options);
+  let history = past(events, Date.now() - 1000, options);
   const send = (response, value) => response.write(`data: ${JSON.stringify(value)}\n\n`);
-  const beat = setInterval(() => {
-    group.entries += 3;
-    const frame = frameAt(Date.now(), { ...group, events: group.news?.splice(0) });
-    if (frame.events?.length) done.push(frame);
+  const ticker = setInterval(() => {
+    cluster.entries += 3;
+    const frame = frameAt(Date.now(), { ...cluster, events: cluster.pendingEvents?.splice(0) });
+    if (frame.events?.length) history.push(frame);
     streams.forEach(stream => send(stream, frame));
-  }, every);
+  }, intervalMs);
 
   const act = ({ action, replica, key, value }) => {
-    const at = frameAt(0, group).replicas.findIndex(({ name }) => name === replica);
-    const down = new Set(group.down ?? []);
-    const set = condition => { group.conditions = { ...group.conditions, [at]: condition }; };
-    const does = {
-      kill: () => { down.add(at); set(undefined); }, start: () => down.delete(at), replace: () => { down.delete(at); set(undefined); },
-      pause: () => set('paused'), resume: () => set(undefined), 'cut-off': () => set('cut-off'), mend: () => set(undefined),
-      add: () => { group.size = (group.size ?? 3) + 1; },
-      put: () => { group.keys = { ...group.keys, [key]: value }; },
-      get: () => ({ value: group.keys?.[key] ?? null }),
+    const at = frameAt(0, cluster).replicas.findIndex(({ name }) => name === replica);
+    const down = new Set(cluster.down ?? []);
+    const set = condition => { cluster.conditions = { ...cluster.conditions, [at]: condition }; };
+    const handlers = {
+      kill: () => { down.add(at); set(undefined); },
+      start: () => { down.delete(at); },
+      replace: () => { down.delete(at); set(undefined); },
+      pause: () => set('paused'),
+      resume: () => set(undefined),
+      'cut-off': () => set('cut-off'),
+      mend: () => set(undefined),
+      add: () => { cluster.size = (cluster.size ?? 3) + 1; },
+      put: () => { cluster.keys = { ...cluster.keys, [key]: value }; },
+      get: () => ({ value: cluster.keys?.[key] ?? null }),
     };
-    const extra = does[action]?.() ?? {};
-    group.down = [...down];
-    if (at >= 0) group.news = [{ ...story(0, 1, 1)[1](Date.now()), replica: frameAt(0, group).replicas[at].id }];
+    const extra = handlers[action]?.() ?? {};
+    cluster.down = [...down];
+    if (at >= 0) cluster.pendingEvents = [{ ...story(0, 1, 1)[1](Date.now()), replica: frameAt(0, cluster).replicas[at].id }];
     const what = [action, replica ?? key].filter(Boolean).join(' ');
-    return { text: { en: `Done: ${what}.`, zh: `完成：${what}。` }, ...(typeof extra === 'object' ? extra : {}) };
+    return { text: { en: `Done: ${what}.`, zh: `完成：${what}。` }, ...extra };
   };
 
   const server = createServer(async (request, response) => {
@@ -52,7 +57,7 @@ export async function serve({ mode = 'watch', port = 0, events = 56, every = 150
     }
     if (path === 'frames') {
       response.writeHead(200, { 'Content-Type': 'text/event-stream' });
-      done.forEach(frame => send(response, frame));
+      history.forEach(frame => send(response, frame));
       streams.add(response);
       return request.on('close', () => streams.delete(response));
     }
@@ -70,11 +75,11 @@ export async function serve({ mode = 'watch', port = 0, events = 56, every = 150
     port: server.address().port,
     /** Keeps the connections open but stops sending. */
     silence() {
-      clearInterval(beat);
+      clearInterval(ticker);
       streams.clear();
     },
     async stop() {
-      clearInterval(beat);
+      clearInterval(ticker);
       server.closeAllConnections();
       await new Promise(ready => server.close(ready));
     },

@@ -3,13 +3,16 @@
 const names = ['ada', 'ben', 'cara', 'dan', 'eve', 'finn', 'gus'];
 const idOf = at => `a1b2c3d4e5f6000${at + 1}`;
 
-/** Returns a frame. `down` and `conditions` are by position. A running replica is the leader if there is a quorum. */
+/**
+ * Returns a frame. `down` and `conditions` identify replicas by their index. By default, a running
+ * replica is the leader if there is a quorum.
+ */
 export function frameAt(time, { size = 3, down = [], long = false, leader, behind = {}, conditions = {}, entries = 12345, term = 5, events } = {}) {
   const name = at => (long ? `little-raft-${at}.little-raft-peers.production.svc.cluster.local` : names[at]);
   const all = Array.from({ length: size }, (_, at) => at);
   const condition = at => conditions[at] ?? (down.includes(at) ? 'down' : 'runs');
   const running = all.filter(at => condition(at) === 'runs');
-  const leads = leader === undefined ? (running.length > size / 2 ? running.find(at => at > 0) : -1) : leader;
+  const leaderIndex = leader === undefined ? (running.length > size / 2 ? running.find(at => at > 0) : -1) : leader;
   const wave = length => Math.sin(time / length);
   const figures = {
     writes: 1280 + 200 * wave(9000), flushes: 96 + 9 * wave(7000),
@@ -17,12 +20,12 @@ export function frameAt(time, { size = 3, down = [], long = false, leader, behin
   };
   const replicas = all.map(at => {
     const written = entries - (behind[at] ?? 0) - (condition(at) === 'runs' ? 0 : 900);
-    const log = { written, flushed: written - (at === leads ? 4 : 2), committed: written - 9, applied: written - 12 };
+    const log = { written, flushed: written - (at === leaderIndex ? 4 : 2), committed: written - 9, applied: written - 12 };
     const followers = running.filter(other => other !== at).map(other => ({ id: idOf(other), flushed: entries - (behind[other] ?? 0) - 2, round_trip: 0.41 + other }));
     return {
-      id: idOf(at), name: name(at), state: at === leads ? 'leader' : leads === -1 && at === running[0] ? 'candidate' : 'follower', part: 'voter',
-      condition: condition(at), term, leader: leads >= 0 ? idOf(leads) : undefined, log,
-      ...(at === leads ? { followers, figures } : { timer: { elapsed: (time / 3) % 180, timeout: 300 + 40 * at } }),
+      id: idOf(at), name: name(at), state: at === leaderIndex ? 'leader' : leaderIndex === -1 && at === running[0] ? 'candidate' : 'follower', part: 'voter',
+      condition: condition(at), term, leader: leaderIndex >= 0 ? idOf(leaderIndex) : undefined, log,
+      ...(at === leaderIndex ? { followers, figures } : { timer: { elapsed: (time / 3) % 180, timeout: 300 + 40 * at } }),
     };
   });
   return { time, replicas, ...(events ? { events } : {}) };
@@ -49,7 +52,9 @@ export const termAfter = count => Math.ceil(count / STEPS) + 1;
 /** Returns `count` frames with one event each, the last at `end`. */
 export function past(count, end, options = {}) {
   return Array.from({ length: count }, (_, at) => {
-    const [turn, step, time] = [Math.floor(at / STEPS), at % STEPS, end - (count - at) * 250];
+    const turn = Math.floor(at / STEPS);
+    const step = at % STEPS;
+    const time = end - (count - at) * 250;
     const [old, next] = turn % 2 ? [1, 0] : [0, 1];
     const scene = { down: step > 0 && step < 6 ? [old] : [], leader: step === 0 ? old : step < 5 ? -1 : next, term: turn + (step < 3 ? 1 : 2) };
     return frameAt(time, { entries: 2000 + at, ...options, ...scene, events: [story(old, next, turn + 1)[step](time)] });

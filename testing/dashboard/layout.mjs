@@ -1,13 +1,13 @@
 // Finds text that is clipped, overlaps other text or causes horizontal scrolling.
 
 /** Returns whether the diagram and the charts have been resized to fit their containers. */
-export function drawn() {
+export function isDrawn() {
   const fits = box => Math.abs(box.querySelector('svg, .u-wrap')?.getBoundingClientRect().width - box.clientWidth) < 2;
   return [...document.querySelectorAll('.ring, .chart')].every(fits);
 }
 
 /** Runs in the browser. Returns a description of each layout problem. */
-export function faults() {
+export function findProblems() {
   const found = [];
   const root = document.documentElement;
   if (root.scrollWidth > root.clientWidth) found.push(`the page is ${root.scrollWidth} px wide`);
@@ -25,14 +25,14 @@ export function faults() {
       if (bottom <= clip.scroll.top + 1 || top >= clip.scroll.bottom - 1) continue;
       // A line box is taller than its glyphs.
       const inset = (bottom - top) * 0.2;
-      const high = top + inset < clip.top - 1 || bottom - inset > clip.bottom + 1;
-      if (high || left < clip.left - 1 || right > clip.right + 1) found.push(`"${node.data}" is cut off`);
+      const isClippedVertically = top + inset < clip.top - 1 || bottom - inset > clip.bottom + 1;
+      if (isClippedVertically || left < clip.left - 1 || right > clip.right + 1) found.push(`"${node.data}" is cut off`);
       texts.push({ node, left: left + 1, right: right - 1, top: Math.max(top + inset, clip.scroll.top), bottom: Math.min(bottom - inset, clip.scroll.bottom) });
     }
   }
   texts.forEach((one, at) => texts.slice(at + 1).forEach(other => {
-    const apart = one.right <= other.left || other.right <= one.left || one.bottom <= other.top || other.bottom <= one.top;
-    if (!apart && one.node !== other.node) found.push(`"${one.node.data}" covers "${other.node.data}"`);
+    const isDisjoint = one.right <= other.left || other.right <= one.left || one.bottom <= other.top || other.bottom <= one.top;
+    if (!isDisjoint && one.node !== other.node) found.push(`"${one.node.data}" covers "${other.node.data}"`);
   }));
   for (const input of document.querySelectorAll('input:not([type="range"])')) {
     if (input.scrollWidth > input.clientWidth) found.push(`the field with "${input.value}" is too narrow`);

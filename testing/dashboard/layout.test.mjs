@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { openBrowser, withPage } from './browser.mjs';
-import { drawn, faults } from './layout.mjs';
+import { isDrawn, findProblems } from './layout.mjs';
 
 let browser;
 before(async () => { browser = await openBrowser(); });
@@ -17,8 +17,8 @@ for (const [name, server] of Object.entries({ watch: {}, demo: { mode: 'demo' } 
         await page.locator(`html[lang="${language}"]`).waitFor();
         for (const width of size === 5 ? [360, 768, 1100, 1400, 1920] : [360, 1400]) {
           await page.setViewportSize({ width, height: 900 });
-          await page.waitForFunction(drawn);
-          assert.deepEqual(await page.evaluate(faults), [], `${language}, ${width} px`);
+          await page.waitForFunction(isDrawn);
+          assert.deepEqual(await page.evaluate(findProblems), [], `${language}, ${width} px`);
         }
       }
     }));

@@ -7,7 +7,11 @@ import { healthOf, levels } from '../../library/dashboard/web/health.js';
 globalThis.document = {};
 const { languages } = await import('../../library/dashboard/web/words.js');
 
-const keysOf = (value, path = '') => (typeof value === 'object' ? Object.entries(value).flatMap(([key, inner]) => keysOf(inner, `${path}.${key}`)) : [`${path}: ${typeof value}`]);
+/** Returns the path and the type of each leaf of a nested object. */
+function keysOf(value, path = '') {
+  if (typeof value !== 'object') return [`${path}: ${typeof value}`];
+  return Object.entries(value).flatMap(([key, inner]) => keysOf(inner, `${path}.${key}`));
+}
 
 test('English and Chinese have the same keys', () => {
   assert.deepEqual(keysOf(languages.en), keysOf(languages.zh));
@@ -15,5 +19,8 @@ test('English and Chinese have the same keys', () => {
 
 test('every verdict has a sentence', () => {
   const health = { ...healthOf({ replicas: [] }), leader: '1' };
-  for (const verdict of Object.keys(levels)) assert.match(languages.en[verdict](health), /\.$/);
+  for (const verdict of Object.keys(levels)) {
+    assert.match(languages.en[verdict](health), /\.$/);
+    assert.match(languages.zh[verdict](health), /。$/);
+  }
 });

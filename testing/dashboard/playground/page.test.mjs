@@ -9,7 +9,7 @@ import { challenges } from '../../../playground/web/exercises/challenges.js';
 import { lesson } from '../../../playground/web/exercises/lesson.js';
 import { checkAccessibility, tabTo } from '../access.mjs';
 import { openBrowser } from '../browser.mjs';
-import { drawn, faults } from '../layout.mjs';
+import { isDrawn, findProblems } from '../layout.mjs';
 
 const root = new URL('../../../', import.meta.url);
 const types = { html: 'text/html', css: 'text/css', js: 'text/javascript', svg: 'image/svg+xml' };
@@ -150,9 +150,9 @@ for (const [index, [name, fragment]] of Object.entries(states).entries()) {
     for (const summary of await page.locator('summary').all()) await summary.dispatchEvent('click');
     for (const width of [360, 1400]) {
       await page.setViewportSize({ width, height: 900 });
-      await page.waitForFunction(drawn);
+      await page.waitForFunction(isDrawn);
       await picture(page, `${name}-${width}`);
-      assert.deepEqual(await page.evaluate(faults), [], `${width} px`);
+      assert.deepEqual(await page.evaluate(findProblems), [], `${width} px`);
     }
     await checkAccessibility(page);
   }, { colorScheme: index % 2 ? 'dark' : 'light' }));
