@@ -140,7 +140,7 @@ class Cluster:
 
     def begin_fault(self, fault, replica):
         if fault == "partitioned":
-            self.hosts[replica].cut_off()
+            self.hosts[replica].disconnect()
         else:
             signals = {"killed": signal.SIGKILL, "paused": signal.SIGSTOP, "shut down": signal.SIGTERM}
             self.processes[replica].send_signal(signals[fault])

@@ -30,17 +30,17 @@ class Host:
         with open(log, "ab") as output:
             return subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
 
-    def cut_off(self):
+    def disconnect(self):
         run("ip", "-n", Network.NAMESPACE, "link", "set", self.name, "down")
 
     def connect(self):
         run("ip", "-n", Network.NAMESPACE, "link", "set", self.name, "up")
 
-    def die(self):
+    def fail(self):
         """Simulates a host failure. The link goes down first, so that peers do not see the
         connections close.
         """
-        self.cut_off()
+        self.disconnect()
         while processes := run("ip", "netns", "pids", self.namespace).split():
             for process in processes:
                 try:
@@ -63,6 +63,6 @@ class Network:
 
     def __exit__(self, *_):
         for host in self.hosts:
-            host.die()
+            host.fail()
             run("ip", "netns", "delete", host.namespace)
         run("ip", "netns", "delete", self.NAMESPACE)

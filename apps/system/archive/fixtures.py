@@ -23,7 +23,7 @@ def rfc3339(seconds):
     return datetime.datetime.fromtimestamp(seconds, datetime.UTC).isoformat()
 
 
-class Scene(contextlib.ExitStack):
+class Environment(contextlib.ExitStack):
     """An S3 server with the bucket `past`, and the clusters that use it."""
 
     def __enter__(self):
@@ -59,9 +59,9 @@ class Scene(contextlib.ExitStack):
 
     def run(self, *args, check=True):
         """Runs one of our commands with the archive's key."""
-        ended = subprocess.run([PROGRAM, *args, *self.key], text=True, capture_output=True, timeout=600)
-        assert not (check and ended.returncode), f"{args}: {ended.stderr}"
-        return ended
+        result = subprocess.run([PROGRAM, *args, *self.key], text=True, capture_output=True, timeout=600)
+        assert not (check and result.returncode), f"{args}: {result.stderr}"
+        return result
 
 
 class Member(launcher.Member):
@@ -78,30 +78,30 @@ class Member(launcher.Member):
         return pairs(found), int(found["header"]["revision"])
 
 
-def call(connection, path, request):
+def post(connection, path, request):
     connection.request("POST", f"/v3/{path}", json.dumps(request).encode())
-    answer = connection.getresponse()
-    body = answer.read()
-    if answer.status != 200:
+    response = connection.getresponse()
+    body = response.read()
+    if response.status != 200:
         raise OSError(body)
     return json.loads(body)
 
 
-def pairs(answer):
-    return {kv["key"]: (kv["value"], int(kv["version"])) for kv in answer.get("kvs", [])}
+def pairs(response):
+    return {kv["key"]: (kv["value"], int(kv["version"])) for kv in response.get("kvs", [])}
 
 
 class Cluster(launcher.Cluster):
     """Three members. If `restore_flags` is given, they are first restored from the archive."""
 
-    def __init__(self, scene, name, url=None, flags=(), restore_flags=None):
+    def __init__(self, env, name, url=None, flags=(), restore_flags=None):
         super().__init__(names=[])
-        scene.push(self)
+        env.push(self)
         for member in [Member(self, f"{name}{number}") for number in range(3)]:
             if restore_flags is not None:
-                self.history = scene.run("snapshot", "restore", url, *member.identity(), *restore_flags).stdout.split("`--timeline ")[1][:16]
-                restore_flags = ["--timeline", self.history]
-            archive = ["--archive-url", url, *scene.key] if url else []
+                self.timeline = env.run("snapshot", "restore", url, *member.identity(), *restore_flags).stdout.split("`--timeline ")[1][:16]
+                restore_flags = ["--timeline", self.timeline]
+            archive = ["--archive-url", url, *env.key] if url else []
             member.start(PROGRAM, "serve", *archive, *flags)
         for member in self.members:
             until("a leader", member.keys)
@@ -116,7 +116,7 @@ class Load:
     """Clients that write 256-byte values to 10,000 keys at a fixed rate, without retries."""
 
     def __init__(self, cluster, rate, clients=8):
-        self.cluster, self.pause, self.is_over = cluster, clients / rate, False
+        self.cluster, self.pause, self.is_stopped = cluster, clients / rate, False
         # The send time, acknowledgment time and revision of each acknowledged write.
         self.writes, self.failures = [], []
         self.threads = [threading.Thread(target=self.write, args=[client, clients], daemon=True) for client in range(clients)]
@@ -128,19 +128,19 @@ class Load:
         for member in itertools.islice(itertools.cycle(self.cluster.members), client, None):
             try:
                 with member.connect() as connection:
-                    while not self.is_over:
+                    while not self.is_stopped:
                         # If the writer falls behind schedule, it catches up on at most one second
                         # of missed writes.
                         due = max(due + self.pause, time.time() - 1)
                         time.sleep(max(0, due - time.time()))
                         put = {"key": encoded(f"key/{next(numbers) % KEYS}".encode()), "value": encoded(os.urandom(128).hex().encode())}
-                        sent, answer = time.time(), call(connection, "kv/put", put)
-                        self.writes.append((sent, time.time(), int(answer["header"]["revision"])))
+                        sent, response = time.time(), post(connection, "kv/put", put)
+                        self.writes.append((sent, time.time(), int(response["header"]["revision"])))
                 return
             except REQUEST_ERRORS as error:
                 self.failures.append(error)
 
-    def end(self):
-        self.is_over = True
+    def stop(self):
+        self.is_stopped = True
         for thread in self.threads:
             thread.join()

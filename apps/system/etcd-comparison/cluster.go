@@ -61,32 +61,32 @@ func (c *cluster) request(fields ...string) []string {
 	return strings.Split(strings.TrimSuffix(response, "\n"), "\t")
 }
 
-func (c *cluster) end() {
+func (c *cluster) close() {
 	c.requests.Close()
 	check(c.launcher.Wait())
 }
 
-func (c *cluster) waitUntilItWrites(ctx context.Context) {
+func (c *cluster) waitUntilWritable(ctx context.Context) {
 	for _, m := range c.members {
 		client := m.connect(ctx)
 		until(ctx, func() bool {
-			within, cancel := context.WithTimeout(ctx, 5*time.Second)
+			requestCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
-			_, err := client.Put(within, "first", m.name)
+			_, err := client.Put(requestCtx, "first", m.name)
 			return err == nil
 		})
 		client.Close()
 	}
 }
 
-// lastWords returns the end of each member's log.
-func (c *cluster) lastWords() string {
-	var words strings.Builder
+// logTails returns the end of each member's log.
+func (c *cluster) logTails() string {
+	var tails strings.Builder
 	for _, m := range c.members {
 		log, _ := os.ReadFile(m.log)
-		fmt.Fprintf(&words, "%s: %s\n", m.name, log[max(0, len(log)-1000):])
+		fmt.Fprintf(&tails, "%s: %s\n", m.name, log[max(0, len(log)-1000):])
 	}
-	return words.String()
+	return tails.String()
 }
 
 func (m *member) start(flags ...string) {
@@ -121,7 +121,7 @@ func (m *member) connect(ctx context.Context, options ...func(*clientv3.Config))
 	return client
 }
 
-func dialing(dial func(ctx context.Context, address string) (net.Conn, error)) func(*clientv3.Config) {
+func withDialer(dial func(ctx context.Context, address string) (net.Conn, error)) func(*clientv3.Config) {
 	return func(config *clientv3.Config) {
 		config.DialOptions = append(config.DialOptions, grpc.WithContextDialer(dial))
 	}

@@ -23,30 +23,30 @@ func differentDeadlines(ctx context.Context, c *cluster) []float64 {
 		connections.Add(1)
 		return net.Dial("tcp", address)
 	}
-	client := c.members[0].connect(ctx, dialing(dial))
+	client := c.members[0].connect(ctx, withDialer(dial))
 	defer client.Close()
-	failed := atOnce(10, 100, func(n int) error {
-		within, cancel := context.WithTimeout(ctx, time.Minute+time.Duration(n)*time.Millisecond)
+	failed := runConcurrently(10, 100, func(n int) error {
+		requestCtx, cancel := context.WithTimeout(ctx, time.Minute+time.Duration(n)*time.Millisecond)
 		defer cancel()
 		var err error
 		switch rand.IntN(4) {
 		case 0:
-			_, err = client.Put(within, "deadlines", strconv.Itoa(n))
+			_, err = client.Put(requestCtx, "deadlines", strconv.Itoa(n))
 		case 1:
-			_, err = client.Get(within, "deadlines")
+			_, err = client.Get(requestCtx, "deadlines")
 		case 2:
-			_, err = client.Txn(within).Then(clientv3.OpGet("deadlines")).Commit()
+			_, err = client.Txn(requestCtx).Then(clientv3.OpGet("deadlines")).Commit()
 		case 3:
-			_, err = client.TimeToLive(within, 1)
+			_, err = client.TimeToLive(requestCtx, 1)
 		}
 		return err
 	})
 	return []float64{failed, float64(connections.Load() - 1)}
 }
 
-// atOnce runs numbered requests concurrently. It returns the number of failures and prints the
-// first error.
-func atOnce(threads, each int, call func(n int) error) float64 {
+// runConcurrently sends numbered requests from several goroutines. It returns the number of
+// failures and prints the first error.
+func runConcurrently(threads, each int, call func(n int) error) float64 {
 	var failed atomic.Int64
 	var all sync.WaitGroup
 	for thread := range threads {
@@ -65,9 +65,9 @@ func atOnce(threads, each int, call func(n int) error) float64 {
 // A background write workload.
 type writes struct {
 	// The latest acknowledged revision.
-	confirmed atomic.Int64
-	cancel    context.CancelFunc
-	all       sync.WaitGroup
+	acknowledged atomic.Int64
+	cancel       context.CancelFunc
+	all          sync.WaitGroup
 }
 
 // startWrites starts writers that repeatedly write the given number of keys, which are numbered
@@ -78,11 +78,11 @@ func startWrites(ctx context.Context, client *clientv3.Client, writers, keys int
 	for writer := range writers {
 		w.all.Go(func() {
 			for n := writer; ctx.Err() == nil; n += writers {
-				within, cancel := context.WithTimeout(ctx, 5*time.Second)
-				put, err := client.Put(within, strconv.Itoa(n%keys)+"/", value)
+				requestCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
+				put, err := client.Put(requestCtx, strconv.Itoa(n%keys)+"/", value)
 				cancel()
 				if err == nil {
-					w.confirm(put.Header.Revision)
+					w.acknowledge(put.Header.Revision)
 				}
 			}
 		})
@@ -90,9 +90,9 @@ func startWrites(ctx context.Context, client *clientv3.Client, writers, keys int
 	return w
 }
 
-func (w *writes) confirm(revision int64) {
-	for old := w.confirmed.Load(); old < revision; old = w.confirmed.Load() {
-		w.confirmed.CompareAndSwap(old, revision)
+func (w *writes) acknowledge(revision int64) {
+	for old := w.acknowledged.Load(); old < revision; old = w.acknowledged.Load() {
+		w.acknowledged.CompareAndSwap(old, revision)
 	}
 }
 

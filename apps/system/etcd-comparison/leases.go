@@ -30,7 +30,7 @@ func leasesKeptAlive(ctx context.Context, c *cluster) []float64 {
 
 // keepAlive grants leases and keeps them all alive on one stream.
 func keepAlive(ctx context.Context, client *clientv3.Client, count int, ttl int64) {
-	failed := atOnce(20, count/20, func(int) error {
+	failed := runConcurrently(20, count/20, func(int) error {
 		lease, err := client.Grant(ctx, ttl)
 		if err == nil {
 			_, err = client.KeepAlive(ctx, lease.ID)

@@ -15,7 +15,7 @@ import (
 )
 
 // The timeout for a scenario, which is generous enough for a busy host.
-const patience = 3 * time.Minute
+const scenarioTimeout = 3 * time.Minute
 
 type scenario struct {
 	name string
@@ -28,7 +28,7 @@ type scenario struct {
 type measure struct {
 	what string
 	// A result at or below this threshold passes even if etcd's result is better.
-	enough float64
+	threshold float64
 }
 
 var scenarios = []scenario{
@@ -36,11 +36,11 @@ var scenarios = []scenario{
 		{"failed requests, of 1,000 with different deadlines", 0},
 		{"connections closed by these requests", 0},
 	}},
-	{"restart", killedMemberReturns, []measure{
+	{"restart", restartKilledMember, []measure{
 		{"revisions that serializable reads regress after a kill", 0},
 		{"stale events in a new watch after a kill", 0},
 	}},
-	{"replace", emptyMemberJoins, []measure{
+	{"replace", replaceMember, []measure{
 		{"reads from an empty member that miss an existing key", 0},
 		{"seconds to catch up under write load", 20},
 	}},
@@ -52,11 +52,11 @@ var scenarios = []scenario{
 		{"longest gap in progress reports of 200 busy watches (s)", 3},
 		{"events received after their revision was reported", 0},
 	}},
-	{"readers", clientsThatDontRead, []measure{
+	{"readers", stalledReaders, []measure{
 		{"failed requests, of 400 concurrent 1 MB reads", 0},
 		{"failed requests, of 100 with 40 stalled clients", 0},
 	}},
-	{"users", watchAfterChangeOfUsers, []measure{
+	{"users", watchAfterUserChange, []measure{
 		{"second watches rejected after a user change", 0},
 		{"the same with authentication", 0},
 	}},
@@ -71,22 +71,22 @@ func main() {
 		if len(wanted) > 0 && !slices.Contains(wanted, scenario.name) {
 			continue
 		}
-		var answers [2][]float64
+		var results [2][]float64
 		var both sync.WaitGroup
 		for side, command := range commands {
-			both.Go(func() { answers[side] = scenario.execute(strings.Fields(command)) })
+			both.Go(func() { results[side] = scenario.execute(strings.Fields(command)) })
 		}
 		both.Wait()
 		for n, measure := range scenario.measures {
-			etcd, ours, verdict := answers[0][n], answers[1][n], "WORSE"
+			etcd, ours, verdict := results[0][n], results[1][n], "WORSE"
 			// A failed scenario yields NaN. Comparisons with NaN are false, so a failed scenario counts as
 			// worse than etcd's result.
-			if ours <= measure.enough || ours <= etcd {
+			if ours <= measure.threshold || ours <= etcd {
 				verdict = ""
 			} else {
 				worse++
 			}
-			fmt.Printf(row, measure.what, measure.enough, figure(etcd), figure(ours), verdict)
+			fmt.Printf(row, measure.what, measure.threshold, figure(etcd), figure(ours), verdict)
 		}
 	}
 	if worse > 0 {
@@ -95,23 +95,23 @@ func main() {
 	}
 }
 
-func figure(answer float64) string {
-	return strings.TrimSuffix(fmt.Sprintf("%.1f", answer), ".0")
+func figure(value float64) string {
+	return strings.TrimSuffix(fmt.Sprintf("%.1f", value), ".0")
 }
 
 // execute runs the scenario and returns one result per measure, or NaN if the scenario failed.
-func (s scenario) execute(command []string) (answers []float64) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+func (s scenario) execute(command []string) (results []float64) {
+	ctx, cancel := context.WithTimeout(context.Background(), scenarioTimeout)
 	defer cancel()
 	c := startCluster(command)
-	defer c.end()
+	defer c.close()
 	defer func() {
 		if failure := recover(); failure != nil {
-			fmt.Fprintf(os.Stderr, "%s, %s: %v\n%s", s.name, command[0], failure, c.lastWords())
-			answers = slices.Repeat([]float64{math.NaN()}, len(s.measures))
+			fmt.Fprintf(os.Stderr, "%s, %s: %v\n%s", s.name, command[0], failure, c.logTails())
+			results = slices.Repeat([]float64{math.NaN()}, len(s.measures))
 		}
 	}()
-	c.waitUntilItWrites(ctx)
+	c.waitUntilWritable(ctx)
 	return s.run(ctx, c)
 }
 

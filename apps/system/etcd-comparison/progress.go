@@ -26,14 +26,14 @@ func progressOfBusyWatches(ctx context.Context, c *cluster) []float64 {
 		watch := client.Watch(watching, strconv.Itoa(n)+"/", clientv3.WithPrefix())
 		all.Go(func() {
 			var reported int64
-			for answer := range watch {
-				if answer.IsProgressNotify() {
-					reported = answer.Header.Revision
+			for response := range watch {
+				if response.IsProgressNotify() {
+					reported = response.Header.Revision
 					if n == 0 {
 						reports <- time.Now()
 					}
 				}
-				for _, event := range answer.Events {
+				for _, event := range response.Events {
 					if event.Kv.ModRevision <= reported {
 						late.Add(1)
 					}

@@ -11,23 +11,23 @@ import (
 
 // Reads from a restarted member must reflect every write that was acknowledged before the member
 // started.
-func killedMemberReturns(ctx context.Context, c *cluster) []float64 {
+func restartKilledMember(ctx context.Context, c *cluster) []float64 {
 	others := c.members[0].connect(ctx)
 	defer others.Close()
 	writes := startWrites(ctx, others, 50, 1000, "x")
 	defer writes.stop()
-	var back, old float64
+	var regression, old float64
 	for range 4 {
 		time.Sleep(3 * time.Second)
 		c.members[2].kill()
-		known := writes.confirmed.Load()
+		known := writes.acknowledged.Load()
 		c.members[2].start()
 		client := c.members[2].connect(ctx)
 		watch := client.Watch(ctx, "", clientv3.WithPrefix())
 		for range 20 {
-			answer, err := client.Get(ctx, "first", clientv3.WithSerializable())
+			response, err := client.Get(ctx, "first", clientv3.WithSerializable())
 			check(err)
-			back = max(back, float64(known-answer.Header.Revision))
+			regression = max(regression, float64(known-response.Header.Revision))
 			time.Sleep(10 * time.Millisecond)
 		}
 		// The first response contains the oldest events.
@@ -38,16 +38,16 @@ func killedMemberReturns(ctx context.Context, c *cluster) []float64 {
 		}
 		client.Close()
 	}
-	return []float64{back, old}
+	return []float64{regression, old}
 }
 
 // A member loses its data and is then added to the cluster again.
-func emptyMemberJoins(ctx context.Context, c *cluster) []float64 {
+func replaceMember(ctx context.Context, c *cluster) []float64 {
 	others, lost := c.members[0].connect(ctx), c.members[2]
 	defer others.Close()
 	writes := startWrites(ctx, others, 50, 5000, strings.Repeat("x", 10_000))
 	defer writes.stop()
-	until(ctx, func() bool { return writes.confirmed.Load() > 5000 })
+	until(ctx, func() bool { return writes.acknowledged.Load() > 5000 })
 
 	lost.kill()
 	check(os.RemoveAll(lost.dir))
@@ -64,17 +64,17 @@ func emptyMemberJoins(ctx context.Context, c *cluster) []float64 {
 		_, err := others.MemberAdd(ctx, []string{lost.peer})
 		return err == nil
 	})
-	start, known := time.Now(), writes.confirmed.Load()
+	start, known := time.Now(), writes.acknowledged.Load()
 	lost.start("--initial-cluster-state=existing")
 	client := lost.connect(ctx)
 	defer client.Close()
 	missing := 0.0
 	until(ctx, func() bool {
-		answer, err := client.Get(ctx, "first", clientv3.WithSerializable())
-		if err == nil && len(answer.Kvs) == 0 {
+		response, err := client.Get(ctx, "first", clientv3.WithSerializable())
+		if err == nil && len(response.Kvs) == 0 {
 			missing++
 		}
-		return err == nil && answer.Header.Revision >= known
+		return err == nil && response.Header.Revision >= known
 	})
 	return []float64{missing, time.Since(start).Seconds()}
 }

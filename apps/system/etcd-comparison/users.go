@@ -9,7 +9,7 @@ import (
 
 // Clients keep one watch stream open for days, so they may add watches to it after users or roles
 // have changed.
-func watchAfterChangeOfUsers(ctx context.Context, c *cluster) []float64 {
+func watchAfterUserChange(ctx context.Context, c *cluster) []float64 {
 	client := c.members[0].connect(ctx)
 	defer client.Close()
 	change := func(client *clientv3.Client, name string) {
@@ -41,7 +41,7 @@ func secondWatch(ctx context.Context, client *clientv3.Client, change func()) fl
 	<-second
 	_, err := client.Put(ctx, "b", "x")
 	check(err)
-	if answer := <-second; len(answer.Events) == 1 {
+	if response := <-second; len(response.Events) == 1 {
 		return 0
 	}
 	return 1

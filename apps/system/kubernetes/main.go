@@ -20,7 +20,7 @@ import (
 func main() {
 	log.SetFlags(0)
 	if len(os.Args) > 3 && os.Args[1] == "clients" {
-		judge(os.Args[2:4], os.Args[4:])
+		runClients(os.Args[2:4], os.Args[4:])
 		return
 	}
 	if len(os.Args) == 3 && os.Args[1] == "manifest" {

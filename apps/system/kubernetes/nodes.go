@@ -30,7 +30,7 @@ func serveNodes(kubeconfig string, count int) error {
 		return err
 	}
 	for n := range count {
-		call(func() error { return register(client, nodeName(n)) }, errors.IsAlreadyExists)
+		retry(func() error { return register(client, nodeName(n)) }, errors.IsAlreadyExists)
 	}
 	if err := servePods(client); err != nil {
 		return err
@@ -38,7 +38,7 @@ func serveNodes(kubeconfig string, count int) error {
 	// Kubernetes evicts the pods of a node whose lease has not been renewed for 40 s.
 	for ; ; time.Sleep(10 * time.Second) {
 		for n := range count {
-			call(func() error { return renewLease(client, nodeName(n)) }, nil)
+			retry(func() error { return renewLease(client, nodeName(n)) }, nil)
 		}
 	}
 }
@@ -46,12 +46,12 @@ func serveNodes(kubeconfig string, count int) error {
 func nodeName(n int) string { return fmt.Sprintf("node-%02d", n) }
 
 func register(client kubernetes.Interface, name string) error {
-	room := core.ResourceList{"cpu": resource.MustParse("64"), "memory": resource.MustParse("256Gi"), "pods": resource.MustParse("250")}
+	capacity := core.ResourceList{"cpu": resource.MustParse("64"), "memory": resource.MustParse("256Gi"), "pods": resource.MustParse("250")}
 	_, err := client.CoreV1().Nodes().Create(ctx, &core.Node{
 		ObjectMeta: meta.ObjectMeta{Name: name},
 		Status: core.NodeStatus{
-			Capacity:    room,
-			Allocatable: room,
+			Capacity:    capacity,
+			Allocatable: capacity,
 			Conditions:  []core.NodeCondition{{Type: core.NodeReady, Status: core.ConditionTrue}},
 		},
 	}, meta.CreateOptions{})

@@ -29,11 +29,11 @@ def main(kind, binary):
         hosts = stack.enter_context(Network({"one": "10.0.0.1", "two": "10.0.0.2", "three": "10.0.0.3"}))
         store = Store(kind, binary, hosts, cluster)
         databases = [Database(host, cluster.dir) for host in hosts[:2]]
-        until("a synchronous standby", lambda: synchronous(databases), timeout=90)
+        until("a synchronous standby", lambda: has_synchronous_standby(databases), timeout=90)
         client = Client(databases)
         try:
             kill_leaders(store, databases)
-            cut_off_primary(databases)
+            partition_primary(databases)
             seconds = kill_primary(store, databases)
         finally:
             client.stop()
@@ -50,23 +50,23 @@ def kill_leaders(store, databases):
         store.members[leader].kill()
         until("a new leader", lambda: store.leader() not in (None, leader), timeout=20)
         store.members[leader].start()
-        until("the killed member to recover", lambda: store.healthy(leader), timeout=20)
+        until("the killed member to recover", lambda: store.is_healthy(leader), timeout=20)
     assert (primary_of(databases), primary.timeline()) == (primary, timeline)
     print(f"ok the timeline is unchanged after {KILLS} leader failures")
 
 
-def cut_off_primary(databases):
+def partition_primary(databases):
     """Checks that a partitioned primary steps down before the standby is promoted, and later
     rejoins as a standby.
     """
     old = primary_of(databases)
     [new] = {*databases} - {old}
     start = time.monotonic()
-    old.host.cut_off()
-    until("the standby to replace the partitioned primary", new.writable, timeout=60)
+    old.host.disconnect()
+    until("the standby to replace the partitioned primary", new.is_writable, timeout=60)
     print(f"ok the standby replaced the partitioned primary after {time.monotonic() - start:.1f} s")
     old.host.connect()
-    until("the old primary to rejoin as a standby", lambda: synchronous(databases), timeout=90)
+    until("the old primary to rejoin as a standby", lambda: has_synchronous_standby(databases), timeout=90)
     print("ok the old primary rejoined as a standby")
 
 
@@ -76,10 +76,10 @@ def kill_primary(store, databases):
     """
     old = primary_of(databases)
     [new] = {*databases} - {old}
-    store.lead(old.host)
+    store.move_leader(old.host)
     start = time.monotonic()
-    old.host.die()
-    until("the standby to replace the failed primary", new.writable, timeout=35)
+    old.host.fail()
+    until("the standby to replace the failed primary", new.is_writable, timeout=35)
     return time.monotonic() - start
 
 
@@ -110,10 +110,10 @@ class Store:
     def leader(self):
         return next((host for host in self.hosts if host is not self.witness and self.status(host)[1]), None)
 
-    def healthy(self, host):
+    def is_healthy(self, host):
         return host is self.witness or "OK" in self.ctl(host, "put", "health", "")
 
-    def lead(self, host):
+    def move_leader(self, host):
         """Transfers leadership to the member on this host."""
         leader = self.leader()
         if leader is not host:
@@ -140,8 +140,8 @@ class Database:
         """Returns the settings from the guide, with temporary directories and passwordless local
         access.
         """
-        page = pathlib.Path("apps/docs/patroni.md").read_text()
-        settings = yaml.safe_load(re.search(r"```yaml\n(.*?)```", page, re.DOTALL)[1])
+        guide = pathlib.Path("apps/docs/patroni.md").read_text()
+        settings = yaml.safe_load(re.search(r"```yaml\n(.*?)```", guide, re.DOTALL)[1])
         settings["name"] = self.host.name
         for part, key in itertools.product(("restapi", "postgresql"), ("listen", "connect_address")):
             settings[part][key] = settings[part][key].replace("10.0.0.1", self.host.address)
@@ -164,7 +164,7 @@ class Database:
             cursor.execute(statement)
             return cursor.fetchone()[0] if cursor.description else None
 
-    def writable(self):
+    def is_writable(self):
         try:
             self.query("CREATE TABLE IF NOT EXISTS probe (); INSERT INTO probe DEFAULT VALUES")
             return True
@@ -180,7 +180,7 @@ class Client:
 
     def __init__(self, databases):
         self.databases = databases
-        self.acknowledged, self.seconds = [], []
+        self.acknowledged, self.split_brain_times = [], []
         self.stopping = threading.Event()
         primary_of(databases).query("CREATE TABLE numbers (number bigint)")
         self.threads = [threading.Thread(target=work, daemon=True) for work in (self.write, self.monitor)]
@@ -207,8 +207,8 @@ class Client:
         """
         first, second = (Role(database) for database in self.databases)
         while not self.stopping.wait(0.05):
-            if first.primary() and second.primary() and first.primary():
-                self.seconds.append(time.time())
+            if first.is_primary() and second.is_primary() and first.is_primary():
+                self.split_brain_times.append(time.time())
 
     def stop(self):
         assert self.stopping.is_set() or all(thread.is_alive() for thread in self.threads), "a client thread failed"
@@ -217,7 +217,7 @@ class Client:
             thread.join(30)
 
     def check(self, primary):
-        assert not self.seconds, f"two primaries were observed {len(self.seconds)} times"
+        assert not self.split_brain_times, f"two primaries were observed {len(self.split_brain_times)} times"
         stored = primary.query("SELECT array_agg(number) FROM numbers")
         lost = {*self.acknowledged} - {*stored}
         assert not lost, f"acknowledged rows were lost: {sorted(lost)}"
@@ -230,7 +230,7 @@ class Role:
     def __init__(self, database):
         self.database, self.connection = database, None
 
-    def primary(self):
+    def is_primary(self):
         try:
             self.connection = self.connection or self.database.connect()
             cursor = self.connection.cursor()
@@ -242,15 +242,15 @@ class Role:
 
 
 def primary_of(databases):
-    return next(database for database in databases if Role(database).primary())
+    return next(database for database in databases if Role(database).is_primary())
 
 
-def synchronous(databases):
+def has_synchronous_standby(databases):
     """Returns whether Patroni on the primary's host reports a synchronous standby."""
-    for host in (database.host for database in databases if Role(database).primary()):
+    for host in (database.host for database in databases if Role(database).is_primary()):
         curl = ["curl", "--silent", "--max-time", "2", f"http://{host.address}:8008/cluster"]
-        answer = subprocess.run(["ip", "netns", "exec", host.namespace, *curl], capture_output=True).stdout
-        members = json.loads(answer or "{}").get("members", [])
+        response = subprocess.run(["ip", "netns", "exec", host.namespace, *curl], capture_output=True).stdout
+        members = json.loads(response or "{}").get("members", [])
         return sorted((member["role"], member["state"]) for member in members) == [
             ("leader", "running"),
             ("sync_standby", "streaming"),

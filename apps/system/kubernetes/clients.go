@@ -26,13 +26,13 @@ const (
 	// The number of objects per client. Each client has its own namespace.
 	objectCount = 625
 	// The timeout for any expected event.
-	patience = time.Minute
+	timeout = time.Minute
 )
 
 var ctx = context.Background()
 
-// work describes an operation that changes an object once.
-type work struct {
+// An operation changes an object once.
+type operation struct {
 	change func(dynamic.ResourceInterface, *unstructured.Unstructured) error
 	// Reports whether an error means that the change was already made.
 	done func(error) bool
@@ -40,7 +40,7 @@ type work struct {
 	event watch.EventType
 }
 
-var works = map[string]work{
+var operations = map[string]operation{
 	"create": {
 		change: func(things dynamic.ResourceInterface, thing *unstructured.Unstructured) error {
 			_, err := things.Create(ctx, thing, meta.CreateOptions{})
@@ -66,14 +66,14 @@ var works = map[string]work{
 	},
 }
 
-// judge runs each operation on all clients, and then compares the lists of all servers.
-func judge(kubeconfigs, names []string) {
+// runClients runs each operation on all clients, and then compares the lists of all servers.
+func runClients(kubeconfigs, names []string) {
 	var servers []dynamic.NamespaceableResourceInterface
 	for _, kubeconfig := range kubeconfigs {
 		servers = append(servers, connect(kubeconfig))
 	}
 	for _, name := range names {
-		work, ok := works[name]
+		op, ok := operations[name]
 		if !ok {
 			log.Fatalf("unknown operation %s: expected create, update or delete", name)
 		}
@@ -82,7 +82,7 @@ func judge(kubeconfigs, names []string) {
 		for n := range clientCount {
 			namespace := fmt.Sprintf("client-%02d", n)
 			written, watched := servers[n%len(servers)], servers[(n+1)%len(servers)]
-			clients.Go(func() { work.run(written.Namespace(namespace), watched.Namespace(namespace)) })
+			clients.Go(func() { op.run(written.Namespace(namespace), watched.Namespace(namespace)) })
 		}
 		clients.Wait()
 		fmt.Printf("%s %d objects: %.1f s\n", name, clientCount*objectCount, time.Since(start).Seconds())
@@ -94,32 +94,32 @@ func judge(kubeconfigs, names []string) {
 }
 
 // run changes the objects of one client through one server, and watches them through another.
-func (w work) run(written, watched dynamic.ResourceInterface) {
+func (op operation) run(written, watched dynamic.ResourceInterface) {
 	before := list(written, meta.ListOptions{})
 	things := before.Items
-	if w.event == watch.Added {
+	if op.event == watch.Added {
 		things = newThings()
 	}
 	if len(things) != objectCount {
 		log.Fatalf("a client found %d objects, expected %d", len(things), objectCount)
 	}
-	if w.event == watch.Modified {
+	if op.event == watch.Modified {
 		for _, thing := range things {
 			thing.Object["value"] = thing.Object["value"].(int64) + 1
 		}
 	}
 
 	var watcher sync.WaitGroup
-	watcher.Go(func() { w.expect(things, watched, before.GetResourceVersion()) })
+	watcher.Go(func() { op.expect(things, watched, before.GetResourceVersion()) })
 	for _, thing := range things {
-		call(func() error { return w.change(written, &thing) }, w.done)
+		retry(func() error { return op.change(written, &thing) }, op.done)
 	}
 	watcher.Wait()
 }
 
 // expect checks that each change is observed exactly once, in order, and with the object's new
 // value.
-func (w work) expect(things []unstructured.Unstructured, watched dynamic.ResourceInterface, from string) {
+func (op operation) expect(things []unstructured.Unstructured, watched dynamic.ResourceInterface, from string) {
 	watcher, err := watchtools.NewRetryWatcherWithContext(ctx, from, &cache.ListWatch{
 		WatchFuncWithContext: func(ctx context.Context, options meta.ListOptions) (watch.Interface, error) {
 			return watched.Watch(ctx, options)
@@ -134,13 +134,13 @@ func (w work) expect(things []unstructured.Unstructured, watched dynamic.Resourc
 		select {
 		case event := <-watcher.ResultChan():
 			seen, ok := event.Object.(*unstructured.Unstructured)
-			if !ok || event.Type != w.event || seen.GetName() != thing.GetName() ||
+			if !ok || event.Type != op.event || seen.GetName() != thing.GetName() ||
 				!reflect.DeepEqual(seen.Object["value"], thing.Object["value"]) || revision(seen.GetResourceVersion()) <= last {
-				log.Fatalf("after revision %d, a watcher expected %s of %v, but got %s of %v", last, w.event, thing, event.Type, event.Object)
+				log.Fatalf("after revision %d, a watcher expected %s of %v, but got %s of %v", last, op.event, thing, event.Type, event.Object)
 			}
 			last = revision(seen.GetResourceVersion())
-		case <-time.After(patience):
-			log.Fatalf("after revision %d, a watcher timed out waiting for %s of %v", last, w.event, thing)
+		case <-time.After(timeout):
+			log.Fatalf("after revision %d, a watcher timed out waiting for %s of %v", last, op.event, thing)
 		}
 	}
 }
@@ -165,7 +165,7 @@ func compareLists(servers []dynamic.NamespaceableResourceInterface) int {
 					break
 				}
 				// Only the cache may be stale.
-				if options.ResourceVersion == "" || time.Since(start) > patience {
+				if options.ResourceVersion == "" || time.Since(start) > timeout {
 					log.Fatalf("server %d lists %d objects at revision %s with %+v; expected %d at revision %s",
 						n, len(got.Items), got.GetResourceVersion(), options, len(expected.Items), expected.GetResourceVersion())
 				}
@@ -180,7 +180,7 @@ func list(things dynamic.ResourceInterface, options meta.ListOptions) *unstructu
 	var all *unstructured.UnstructuredList
 	for {
 		var page *unstructured.UnstructuredList
-		call(func() (err error) {
+		retry(func() (err error) {
 			page, err = things.List(ctx, options)
 			return err
 		}, nil)
@@ -196,10 +196,10 @@ func list(things dynamic.ResourceInterface, options meta.ListOptions) *unstructu
 	}
 }
 
-// call retries a request while the store has no leader. If an attempt took effect even though it
+// retry repeats a request while the store has no leader. If an attempt took effect even though it
 // reported a failure, the retry fails because the change has already been made. The done function
 // recognizes such errors, which are treated as success.
-func call(attempt func() error, done func(error) bool) {
+func retry(attempt func() error, done func(error) bool) {
 	for start, failed := time.Now(), false; ; time.Sleep(100 * time.Millisecond) {
 		err := attempt()
 		if err == nil || failed && done != nil && done(err) {
@@ -208,7 +208,7 @@ func call(attempt func() error, done func(error) bool) {
 		status, ok := err.(errors.APIStatus)
 		temporary := ok && (status.Status().Code >= 500 || errors.IsTooManyRequests(err))
 		// A protocol error indicates a server bug rather than a leader failure, so it is not retried.
-		if !temporary || strings.Contains(err.Error(), "PROTOCOL_ERROR") || time.Since(start) > patience {
+		if !temporary || strings.Contains(err.Error(), "PROTOCOL_ERROR") || time.Since(start) > timeout {
 			log.Fatalf("after %.1f s: %v", time.Since(start).Seconds(), err)
 		}
 		failures.add(err)
@@ -255,7 +255,7 @@ func connect(kubeconfig string) dynamic.NamespaceableResourceInterface {
 				return things
 			}
 		}
-		if time.Since(start) > patience {
+		if time.Since(start) > timeout {
 			log.Fatalf("%s doesn't serve the resource: %v", config.Host, err)
 		}
 	}
