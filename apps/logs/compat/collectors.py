@@ -3,6 +3,7 @@ and requests like those of collectors and Grafana. Then checks that memory stays
 a million distinct trace IDs.
 """
 
+import contextlib
 import glob
 import gzip
 import json
@@ -25,14 +26,16 @@ WINSTON = 1_000
 OPENTELEMETRY = 1_000
 LINES = 1_000_000
 MEMORY_MIB_MAX = 400
+# A timeout in seconds that only detects a hang.
+TIMEOUT = 300
 
 
 def send(path, body=None, **headers):
     headers = {"Authorization": "Bearer secret", **{name.replace("_", "-"): value for name, value in headers.items()}}
     request = urllib.request.Request(f"http://127.0.0.1:{PORT}/{path}", body, headers)
     try:
-        with urllib.request.urlopen(request, timeout=60) as answer:
-            return answer.status, answer.read().decode()
+        with urllib.request.urlopen(request, timeout=60) as response:
+            return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
 
@@ -46,16 +49,26 @@ def push(values):
 def query(path, **parameters):
     """Sends a query like Grafana."""
     flags = {"X_Loki_Response_Encoding_Flags": "categorize-labels"}
-    status, answer = send(f"loki/api/v1/{path}?{urllib.parse.urlencode(parameters)}", **flags)
-    assert status == 200, (parameters, answer)
-    return json.loads(answer)["data"]
+    status, response = send(f"loki/api/v1/{path}?{urllib.parse.urlencode(parameters)}", **flags)
+    assert status == 200, (parameters, response)
+    return json.loads(response)["data"]
 
 
-def memory(process):
+def peak_memory(process):
     """Returns the peak memory usage of a process, in MiB."""
     status = pathlib.Path(f"/proc/{process.pid}/status").read_text()
     [peak] = [line for line in status.splitlines() if line.startswith("VmHWM")]
     return int(peak.split()[1]) // 1024
+
+
+def wait_until_ready():
+    deadline = time.monotonic() + TIMEOUT
+    while time.monotonic() < deadline:
+        with contextlib.suppress(OSError):
+            if send("ready")[0] == 200:
+                return
+        time.sleep(0.1)
+    raise TimeoutError("the replica is not ready")
 
 
 def test_clients():
@@ -64,9 +77,9 @@ def test_clients():
     assert vector["value"][1] == "2"
     hour = {"start": time.time_ns() - 3_600_000_000_000, "end": time.time_ns(), "step": "3600000ms"}
     histogram = 'sum by (level, detected_level) (count_over_time({source="winston"} | drop __error__ [1h]))'
-    answer = query("query_range", query=histogram, **hour)
-    assert answer["resultType"] == "matrix"
-    counts = {series["metric"]["level"]: series["values"][-1][1] for series in answer["result"]}
+    response = query("query_range", query=histogram, **hour)
+    assert response["resultType"] == "matrix"
+    counts = {series["metric"]["level"]: series["values"][-1][1] for series in response["result"]}
     assert counts == {"error": str(WINSTON // 10), "info": str(WINSTON - WINSTON // 10)}, counts
 
     now = time.time_ns()
@@ -82,8 +95,8 @@ def test_opentelemetry(format, compression):
     command = ["node", HERE / "opentelemetry.js", str(PORT), "secret", format, compression, str(OPENTELEMETRY)]
     output = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
     # The exporter can parse our responses: its only warning is about the line that is too old.
-    [complaint] = output.splitlines()
-    assert '"rejectedLogRecords":1,' in complaint and "too old" in complaint, output
+    [warning] = output.splitlines()
+    assert '"rejectedLogRecords":1,' in warning and "too old" in warning, output
     service = f"{format}-{compression}"
     [stream] = query("query_range", query=f'{{service_name="{service}"}}', limit=5_000, direction="forward")["result"]
     assert stream["stream"] == {"service_name": service, "k8s_pod_name": "shop-7"}, stream["stream"]
@@ -110,7 +123,7 @@ def test_memory(replica, directory):
         assert stream["values"][0][1] == f"request {number} is done"
     [count] = query("query", query='sum(count_over_time({source="fluent-bit"} |= "request" [1h]))')["result"]
     assert count["value"][1] == str(LINES), count
-    peak = memory(replica)
+    peak = peak_memory(replica)
     files = f"{directory}/data/state/*.parquet"
     size = sum(os.path.getsize(file) for file in glob.glob(files)) >> 20
     # The files must also be readable by other tools.
@@ -127,13 +140,7 @@ def main():
         command = [PROGRAM, "serve", "--with-parent", "--data-dir", f"{directory}/data", "--listen", f"127.0.0.1:{PORT}"]
         command += ["--members", "1=127.0.0.1:12560", "--user-file", users]
         replica = subprocess.Popen(command, stdin=subprocess.PIPE)
-        while True:
-            try:
-                if send("ready")[0] == 200:
-                    break
-            except OSError:
-                pass
-            time.sleep(0.1)
+        wait_until_ready()
         test_clients()
         for format in ["json", "protobuf"]:
             for compression in ["none", "gzip"]:

@@ -11,17 +11,22 @@ sys.path.append("compat")
 from replicas import Cluster
 
 LINES = 2_000
+# A timeout in seconds that only detects a hang.
+TIMEOUT = 300
 
 
 def send(port, path, body=None):
     """Retries a request until the replica responds."""
+    deadline = time.monotonic() + TIMEOUT
     while True:
         try:
             headers = {"Content-Type": "application/json"}
             request = urllib.request.Request(f"http://127.0.0.1:{port}/{path}", body, headers)
-            with urllib.request.urlopen(request, timeout=30) as answer:
-                return answer.read().decode()
+            with urllib.request.urlopen(request, timeout=30) as response:
+                return response.read().decode()
         except OSError:
+            if time.monotonic() > deadline:
+                raise
             time.sleep(0.1)
 
 
@@ -51,20 +56,20 @@ def main():
             body = {"streams": [{"stream": {"app": "test"}, "values": values}]}
             send(cluster.port, "loki/api/v1/push", json.dumps(body).encode())
 
-        damaged = leader % 3 + 1
-        subprocess.run(["kill", "-9", str(cluster.processes[damaged])], check=True)
+        victim = leader % 3 + 1
+        subprocess.run(["kill", "-9", str(cluster.processes[victim])], check=True)
         # The demo restarts the replica after three seconds.
         time.sleep(0.5)
-        flip_bit(f"{cluster.dir.name}/{damaged}", b"line 1000")
+        flip_bit(f"{cluster.dir.name}/{victim}", b"line 1000")
         assert all(lines(port) == expected for port in cluster.ports())
-        log = pathlib.Path(cluster.dir.name, str(damaged))
-        assert b"is corrupt at byte" in (log / "members").read_bytes(), "the repair was not recorded"
+        data_dir = pathlib.Path(cluster.dir.name, str(victim))
+        assert b"is corrupt at byte" in (data_dir / "members").read_bytes(), "the repair was not recorded"
 
-        subprocess.run(["kill", "-9", str(cluster.processes[damaged])], check=True)
+        subprocess.run(["kill", "-9", str(cluster.processes[victim])], check=True)
         time.sleep(0.5)
-        (log / "state/state").write_text("not what was written")
+        (data_dir / "state/state").write_text("not what was written")
         assert all(lines(port) == expected for port in cluster.ports())
-        assert b"state is corrupt" in (log / "members").read_bytes(), "the second repair was not recorded"
+        assert b"state is corrupt" in (data_dir / "members").read_bytes(), "the second repair was not recorded"
 
         print(f"{LINES} lines, lost: 0")
 

@@ -26,6 +26,8 @@ DAY = 24 * HOUR
 STEP = 20_000
 SECONDS_MAX = 1
 ROUNDS = 5
+# A timeout in seconds that only detects a hang.
+TIMEOUT = 300
 # The first app produces about 60% of the lines, and the last one 0.1%.
 APPS = ["shop", "web", "mail", "worker", "backup"]
 ALL = "sum by (app) (count_over_time({} [5m]))"
@@ -51,16 +53,16 @@ SELECT CASE WHEN share < 600 THEN 'shop' WHEN share < 900 THEN 'web' WHEN share 
     ELSE 'backup' END AS app, host, level,
   string_agg(concat('["', $begin::BIGINT + n * $step::BIGINT, '","', text, '"]'), ',' ORDER BY n), sum(length(text))
 FROM lines GROUP BY ALL"""
-own = threading.local()
+per_thread = threading.local()
 
 
 def send(method, path, body=None):
-    if not hasattr(own, "connection"):
-        own.connection = http.client.HTTPConnection("127.0.0.1", PORT, timeout=300)
-    own.connection.request(method, path, body, {"Content-Type": "application/json"} if body else {})
-    answer = own.connection.getresponse()
-    text = answer.read()
-    assert answer.status < 300, text
+    if not hasattr(per_thread, "connection"):
+        per_thread.connection = http.client.HTTPConnection("127.0.0.1", PORT, timeout=300)
+    per_thread.connection.request(method, path, body, {"Content-Type": "application/json"} if body else {})
+    response = per_thread.connection.getresponse()
+    text = response.read()
+    assert response.status < 300, text
     return text
 
 
@@ -94,12 +96,15 @@ def start(directory):
     command = [PROGRAM, "serve", "--with-parent", "--data-dir", directory, "--listen", f"127.0.0.1:{PORT}"]
     command += ["--members", "1=127.0.0.1:12580", "--retention-mib", "100000"]
     replica = subprocess.Popen(command, stdin=subprocess.PIPE)
+    deadline = time.monotonic() + TIMEOUT
     while True:
         try:
-            own.__dict__.clear()
+            per_thread.__dict__.clear()
             send("GET", "/ready")
             return replica
         except (OSError, AssertionError):
+            if time.monotonic() > deadline:
+                raise
             time.sleep(0.1)
 
 
@@ -109,12 +114,12 @@ def query(query):
     # The extra hour accounts for the time spent loading the data.
     parameters = {"query": query, "start": now - DAY - HOUR, "end": now, "limit": 1000, "direction": "backward", "step": "300"}
     begin = time.monotonic()
-    answer = send("GET", f"/loki/api/v1/query_range?{urllib.parse.urlencode(parameters)}")
+    response = send("GET", f"/loki/api/v1/query_range?{urllib.parse.urlencode(parameters)}")
     seconds = time.monotonic() - begin
-    return json.loads(answer)["data"]["result"], seconds
+    return json.loads(response)["data"]["result"], seconds
 
 
-def forget(directory):
+def evict_from_page_cache(directory):
     """Evicts the files in `directory` from the page cache."""
     for path in glob.glob(f"{directory}/**", recursive=True):
         if os.path.isfile(path):
@@ -123,7 +128,7 @@ def forget(directory):
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def processor(replica):
+def cpu_seconds(replica):
     """Returns the CPU time of a process in seconds, which does not depend on other load on the
     host.
     """
@@ -136,19 +141,19 @@ def measure(directory, text):
     """Runs a query on a freshly started replica, then repeats it. Returns the cold latency or
     the median warm latency, whichever is higher.
     """
-    forget(directory)
+    evict_from_page_cache(directory)
     replica = start(directory)
     # This request returns once the replica has applied its log.
     send("GET", "/loki/api/v1/labels")
     first = query(text)[1]
-    before = processor(replica)
-    others = [query(text)[1] for _ in range(ROUNDS)]
-    used = (processor(replica) - before) / ROUNDS
-    again = statistics.median(others)
-    print(f"{text}: cold {first:.2f} s, warm {again:.2f} s ({min(others):.2f}-{max(others):.2f}), CPU time {used:.2f} s")
+    before = cpu_seconds(replica)
+    latencies = [query(text)[1] for _ in range(ROUNDS)]
+    used = (cpu_seconds(replica) - before) / ROUNDS
+    warm = statistics.median(latencies)
+    print(f"{text}: cold {first:.2f} s, warm {warm:.2f} s ({min(latencies):.2f}-{max(latencies):.2f}), CPU time {used:.2f} s")
     replica.kill()
     replica.wait()
-    return max(first, again)
+    return max(first, warm)
 
 
 def main():
@@ -161,7 +166,7 @@ def main():
         stored = sum(map(os.path.getsize, files))
         print(f"{lines} lines with {size / 1e9:.1f} GB in {seconds:.0f} s; {len(files)} files with {stored / 1e9:.1f} GB")
         # The replica may have closed this thread's connection, which was idle during the load.
-        own.__dict__.clear()
+        per_thread.__dict__.clear()
         counted = sum(int(number) for series in query(ALL)[0] for _, number in series["values"])
         assert counted == lines, f"found {counted} of {lines} lines"
         replica.kill()

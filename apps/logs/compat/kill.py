@@ -24,16 +24,21 @@ from replicas import Cluster
 
 HERE = pathlib.Path(__file__).parent
 LINES = {"rsyslog": 50_000, "pino": 45_000, "python": 5_000}
+# A timeout in seconds that only detects a hang.
+TIMEOUT = 300
 
 
 def get(port, path, **parameters):
     """Retries a GET request until the replica responds."""
+    deadline = time.monotonic() + TIMEOUT
     while True:
         try:
             url = f"http://127.0.0.1:{port}/{path}?{urllib.parse.urlencode(parameters)}"
-            with urllib.request.urlopen(url, timeout=30) as answer:
-                return answer.read().decode()
+            with urllib.request.urlopen(url, timeout=30) as response:
+                return response.read().decode()
         except OSError:
+            if time.monotonic() > deadline:
+                raise
             time.sleep(0.1)
 
 
@@ -55,6 +60,7 @@ class Rsyslog:
         pid = f"{self.directory}/pid"
         self.process = subprocess.Popen(["rsyslogd", "-n", "-f", self.config, "-i", pid])
         while not pathlib.Path(self.directory, "socket").exists():
+            assert self.process.poll() is None, "rsyslogd has exited"
             time.sleep(0.05)
 
     def restart(self):
@@ -63,7 +69,7 @@ class Rsyslog:
         self.start()
 
 
-def log_with_logger(rsyslog, port, undisturbed, count):
+def log_with_logger(rsyslog, port, fault_lock, count):
     """Sends the lines to rsyslog in five batches, and restarts it after the third. Its replica
     must be up during the restart, because rsyslog loses lines that are still unacknowledged.
     """
@@ -74,8 +80,10 @@ def log_with_logger(rsyslog, port, undisturbed, count):
         subprocess.run(command, input=lines, text=True, check=True)
         time.sleep(3)
         if first == 2 * part:
-            with undisturbed:
+            with fault_lock:
+                deadline = time.monotonic() + TIMEOUT
                 while len(read(port, '{app="rsyslog"}')) < first + part:
+                    assert time.monotonic() < deadline, "timed out waiting for the lines of rsyslog"
                     time.sleep(0.5)
                 rsyslog.restart()
 
@@ -102,8 +110,8 @@ def log_with_python(port, count):
 
 def read(port, query):
     """Returns all lines that match a query, in commit order."""
-    answer = get(port, "loki/api/v1/query_range", query=query, limit=100_000, direction="forward")
-    streams = json.loads(answer)["data"]["result"]
+    response = get(port, "loki/api/v1/query_range", query=query, limit=100_000, direction="forward")
+    streams = json.loads(response)["data"]["result"]
     assert len(streams) <= 1, [stream["stream"] for stream in streams]
     return [text for stream in streams for _, text in stream["values"]]
 
@@ -112,10 +120,10 @@ def main():
     logging.getLogger("urllib3").setLevel(logging.ERROR)
     with tempfile.TemporaryDirectory() as directory, Cluster("logs", 11440) as cluster:
         leader(cluster)
-        rsyslog, undisturbed = Rsyslog(directory, cluster.port), threading.Lock()
+        rsyslog, fault_lock = Rsyslog(directory, cluster.port), threading.Lock()
         node = ["node", HERE / "pino.js", str(cluster.ports()[1]), str(LINES["pino"])]
         sources = [
-            threading.Thread(target=log_with_logger, args=[rsyslog, cluster.port, undisturbed, LINES["rsyslog"]]),
+            threading.Thread(target=log_with_logger, args=[rsyslog, cluster.port, fault_lock, LINES["rsyslog"]]),
             threading.Thread(target=subprocess.run, args=[node], kwargs={"check": True}),
             threading.Thread(target=log_with_python, args=[cluster.ports()[2], LINES["python"]]),
         ]
@@ -123,9 +131,9 @@ def main():
             source.start()
         for _ in range(5):
             time.sleep(1)
-            with undisturbed:
+            with fault_lock:
                 cluster.kill(leader(cluster))
-        with undisturbed:
+        with fault_lock:
             cluster.kill_all()
         for source in sources:
             source.join()

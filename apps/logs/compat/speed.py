@@ -27,27 +27,33 @@ ruleset(name="write" queue.type="Direct") {
 """
 
 
+def read_line(responses):
+    line = responses.readline()
+    assert line, "the server has closed the connection"
+    return line
+
+
 def send(port, end, counts):
     """Sends lines until `end`, keeping the window full."""
     client = socket.create_connection(("127.0.0.1", port))
-    answers = client.makefile("rb")
+    responses = client.makefile("rb")
     hello = b"relp_version=0\nrelp_software=test\ncommands=syslog"
     client.sendall(b"1 open %d %s\n" % (len(hello), hello))
-    while b"commands=" not in answers.readline():
+    while b"commands=" not in read_line(responses):
         pass
-    number = answered = 1
+    number = acknowledged = 1
     text = b"<13>1 2026-12-21T04:00:00.000000+00:00 one test - - - " + b"x" * 100
-    while time.time() < end or answered < number:
+    while time.time() < end or acknowledged < number:
         frames = b""
-        while number - answered < WINDOW and time.time() < end:
+        while number - acknowledged < WINDOW and time.time() < end:
             number += 1
             frames += b"%d syslog %d %s\n" % (number, len(text), text)
         client.sendall(frames)
-        while (answer := answers.readline()) in (b"\n", b""):
+        while (response := read_line(responses)) == b"\n":
             pass
-        assert b"200 OK" in answer, answer
-        answered += 1
-    counts.append(answered - 1)
+        assert b"200 OK" in response, response
+        acknowledged += 1
+    counts.append(acknowledged - 1)
 
 
 def measure(port, connections):

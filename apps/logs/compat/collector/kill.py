@@ -21,16 +21,21 @@ LINES = 250_000
 PAGE = 50_000
 KILLS = 5
 SECONDS_MAX = 200
+# A timeout in seconds that only detects a hang.
+TIMEOUT = 300
 
 
 def get(port, path, **parameters):
     """Retries a GET request until the replica responds."""
+    deadline = time.monotonic() + TIMEOUT
     while True:
         try:
             url = f"http://127.0.0.1:{port}/{path}?{urllib.parse.urlencode(parameters)}"
-            with urllib.request.urlopen(url, timeout=60) as answer:
-                return answer.read().decode()
+            with urllib.request.urlopen(url, timeout=60) as response:
+                return response.read().decode()
         except OSError:
+            if time.monotonic() > deadline:
+                raise
             time.sleep(0.1)
 
 
@@ -50,8 +55,8 @@ def read(port, query):
     """Returns all lines that match a query, one page at a time."""
     found, start = [], {}
     while True:
-        answer = get(port, "loki/api/v1/query_range", query=query, limit=PAGE, direction="forward", **start)
-        [stream] = json.loads(answer)["data"]["result"]
+        response = get(port, "loki/api/v1/query_range", query=query, limit=PAGE, direction="forward", **start)
+        [stream] = json.loads(response)["data"]["result"]
         values = stream["values"]
         if len(values) < PAGE:
             return found + [text for _, text in values]
@@ -67,23 +72,23 @@ def main():
         leader()
         for name in FILES:
             pathlib.Path(directory, f"{name}.log").write_text("\n".join(lines(name)) + "\n")
-        begin = time.monotonic()
+        started_at = time.monotonic()
         with open(f"{directory}/stderr", "w") as stderr:
             environment = {**os.environ, "DIRECTORY": directory, "PORT": str(cluster.port)}
             command = ["target/compat/collector", "--config", HERE / "config.yaml"]
             collector = subprocess.Popen(command, env=environment, stderr=stderr)
         for kill in range(1, KILLS + 1):
             while (before := stored(cluster.port)) < total * kill // (KILLS + 1):
-                assert time.monotonic() < begin + SECONDS_MAX, f"timed out with {before} lines stored"
+                assert time.monotonic() < started_at + SECONDS_MAX, f"timed out with {before} lines stored"
                 time.sleep(0.05)
             assert before < total, "the collector finished before the last kill"
             cluster.kill(leader())
-        while stored(cluster.port) < total and time.monotonic() < begin + SECONDS_MAX:
+        while stored(cluster.port) < total and time.monotonic() < started_at + SECONDS_MAX:
             time.sleep(0.2)
-        seconds = time.monotonic() - begin
+        seconds = time.monotonic() - started_at
         collector.terminate()
         collector.wait()
-        again = pathlib.Path(directory, "stderr").read_text().count("Exporting failed. Will retry")
+        retries = pathlib.Path(directory, "stderr").read_text().count("Exporting failed. Will retry")
 
         lost = repeated = 0
         for name in FILES:
@@ -93,7 +98,7 @@ def main():
             if found != expected:
                 at = next((at for at, pair in enumerate(zip(found, expected)) if pair[0] != pair[1]), len(found))
                 print(f"{name}: {len(found)} lines, first difference at index {at}: {found[at : at + 5]}")
-        print(f"{total} lines in {seconds:.0f} s, {cluster.kills} leaders killed, {again} requests retried, lost: {lost}, duplicated: {repeated}")
+        print(f"{total} lines in {seconds:.0f} s, {cluster.kills} leaders killed, {retries} requests retried, lost: {lost}, duplicated: {repeated}")
         assert lost == repeated == 0
 
 
