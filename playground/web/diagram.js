@@ -52,10 +52,12 @@ function useDots(messages, steps) {
 
 /** A message waits on its link, and the oldest one is closest to the recipient. Opposite directions use opposite sides. */
 function Dot({ dot, places: { places, radius } }) {
-  const [from, to] = [places.get(dot.from), places.get(dot.to)];
+  const from = places.get(dot.from);
+  const to = places.get(dot.to);
   if (!from || !to) return null;
   const length = Math.hypot(to.x - from.x, to.y - from.y);
-  const [dx, dy] = [(to.x - from.x) / length, (to.y - from.y) / length];
+  const dx = (to.x - from.x) / length;
+  const dy = (to.y - from.y) / length;
   const point = distance => `translate(${from.x + dx * distance - dy * 9}px, ${from.y + dy * distance + dx * 9}px)`;
   const waiting = Math.max(radius + 8, length * 0.6 - 15 * (dot.number - 1));
   return html`

@@ -84,10 +84,10 @@ function Playback() {
       ${exercise.goal && html`
         <${Button} onClick=${() => change(() => session.showSolution(!isGuided))}>${isGuided ? 'Hide the solution' : 'Show the solution'}<//>`}
       ${isGuided && html`
-        <${Button} class=${next || hasLeft ? 'main' : ''} off=${!next && !hasLeft} onClick=${hasLeft ? () => change(() => session.seek(agreed)) : advance}>
+        <${Button} class=${next || hasLeft ? 'main' : ''} isDisabled=${!next && !hasLeft} onClick=${hasLeft ? () => change(() => session.seek(agreed)) : advance}>
           ${hasLeft ? 'Return to the script' : 'Next step'}
         <//>
-        <${Button} off=${!next} onClick=${() => setPlaying(!isPlaying)}>${isPlaying ? 'Pause' : 'Play'}<//>`}
+        <${Button} isDisabled=${!next} onClick=${() => setPlaying(!isPlaying)}>${isPlaying ? 'Pause' : 'Play'}<//>`}
     </span>`;
 }
 
@@ -98,8 +98,8 @@ function Rewind() {
   const seek = count => change(() => session.seek(count));
   return html`
     <span class="buttons rewind">
-      <${Button} off=${done === 0} onClick=${() => seek(done - 1)}>Undo<//>
-      <${Button} off=${done === all} onClick=${() => seek(done + 1)}>Redo<//>
+      <${Button} isDisabled=${done === 0} onClick=${() => seek(done - 1)}>Undo<//>
+      <${Button} isDisabled=${done === all} onClick=${() => seek(done + 1)}>Redo<//>
       <input type="range" aria-label="Rewind" aria-valuetext="step ${done} of ${all}" min="0" max=${all} value=${done}
         onInput=${event => seek(Number(event.target.value))} />
       <span>Step ${done}</span>

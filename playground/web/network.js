@@ -25,22 +25,23 @@ export function Messages({ messages }) {
   useLayoutEffect(() => {
     if (hadFocus && document.activeElement === document.body) section.current.querySelector('button').focus({ preventScroll: true });
   });
-  const off = messages.length === 0;
+  const isEmpty = messages.length === 0;
   return html`
     <section class="messages" aria-labelledby="messages" ref=${section}>
       <div class="head">
         <h2 id="messages">Messages in flight</h2>
         <span class="buttons">
-          <${Command} command="deliver all" off=${off} title="Deliver these messages, but not the replies to them">Deliver all<//>
-          <${Command} command="deliver all until idle" off=${off} title="Deliver these messages and all that follow from them">Deliver until idle<//>
+          <${Command} command="deliver all" isDisabled=${isEmpty} title="Deliver these messages, but not the replies to them">Deliver all<//>
+          <${Command} command="deliver all until idle" isDisabled=${isEmpty} title="Deliver these messages and all that follow from them">Deliver until idle<//>
         </span>
       </div>
-      ${off ? html`<p class="note">None.</p>` : html`<ul>${messages.map(message => html`<${Message} ...${message} />`)}</ul>`}
+      ${isEmpty ? html`<p class="note">None.</p>` : html`<ul>${messages.map(message => html`<${Message} ...${message} />`)}</ul>`}
     </section>`;
 }
 
 function Message({ from, to, number, text }) {
-  const [message, name] = [`${from}->${to} ${number}`, `from ${from} to ${to}: ${text}`];
+  const message = `${from}->${to} ${number}`;
+  const name = `from ${from} to ${to}: ${text}`;
   return html`
     <li>
       <svg viewBox="-9 -9 18 18" aria-hidden="true"><${Shape} text=${text} /></svg>
@@ -67,7 +68,7 @@ export function Links({ cluster }) {
         ${pairsOf(cluster).map(([a, b]) => (isCut(cluster, [a, b])
           ? html`<${Command} command="heal ${a}-${b}">Heal ${a}–${b}<//>`
           : html`<${Command} command="cut ${a}-${b}">Cut ${a}–${b}<//>`))}
-        <${Command} command="heal" off=${cluster.cut.length === 0}>Heal all<//>
+        <${Command} command="heal" isDisabled=${cluster.cut.length === 0}>Heal all<//>
       </span>
     </section>`;
 }

@@ -37,7 +37,7 @@ function Replica({ replica, cluster, size }) {
         ${snapshot > 0 && html`<span class="entry" style="grid-column:span ${snapshot}"><b>snapshot</b> up to ${snapshot}</span>`}
         ${entries.map(entry => html`<span class="entry term-${entry.term % 5}"><b>${entry.index}@${entry.term}</b> ${entry.content}</span>`)}
       </div>
-      <${Log} log=${log} part=${{ from: 1, size }} />
+      <${Log} log=${log} range=${{ from: 1, size }} />
       <${Controls} replica=${replica} isIsolated=${isIsolated} />
     </section>`;
 }
@@ -56,7 +56,7 @@ function Controls({ replica: { id, state, isDiskHung }, isIsolated }) {
   ];
   return html`
     <span class="buttons actions">
-      ${controls.map(([label, command, off]) => html`<${Command} command=${command} off=${off} aria-label="${label}, replica ${id}">${label}<//>`)}
+      ${controls.map(([label, command, isDisabled]) => html`<${Command} command=${command} isDisabled=${isDisabled} aria-label="${label}, replica ${id}">${label}<//>`)}
     </span>`;
 }
 

@@ -53,14 +53,16 @@ export class Session {
   }
 
   perform(...commands) {
-    [this.steps, this.undone] = [[...this.steps, ...commands], []];
+    this.steps = [...this.steps, ...commands];
+    this.undone = [];
     this.#update();
   }
 
   /** Goes back or forward to the state after `count` steps. */
   seek(count) {
     const all = [...this.steps, ...this.undone];
-    [this.steps, this.undone] = [all.slice(0, count), all.slice(count)];
+    this.steps = all.slice(0, count);
+    this.undone = all.slice(count);
     this.#update();
   }
 
@@ -70,7 +72,8 @@ export class Session {
   }
 
   showSolution(isShown) {
-    [this.isGuided, this.isRuleOn] = [isShown, false];
+    this.isGuided = isShown;
+    this.isRuleOn = false;
     this.seek(0);
   }
 
@@ -87,8 +90,10 @@ export class Session {
     const { mutant = '', setup } = this.exercise;
     const run = () => this.core.run(this.isRuleOn ? '' : mutant, [...setup, ...this.steps]);
     this.failure = null;
-    for (this.cluster = run(); this.cluster.panic && this.steps.length; this.cluster = run()) {
+    this.cluster = run();
+    while (this.cluster.panic && this.steps.length) {
       this.failure = { command: this.steps.pop(), panic: this.cluster.panic };
+      this.cluster = run();
     }
   }
 }

@@ -14,7 +14,7 @@ export function lastChange({ changes, events }, frame) {
   const hasLeader = leaderOf(frame);
   const [previous, end] = hasLeader ? [change.before, change.time + LATE_MAX] : [change, frame.time];
   // Exclude the events that led to the old leader's election.
-  const begin = Math.max(previous?.time ?? 0, (previous?.gone ?? change.time) - BEFORE_MAX);
+  const begin = Math.max(previous?.time ?? 0, (previous?.endedAt ?? change.time) - BEFORE_MAX);
   const recent = events.filter(({ time }) => begin < time && time <= end);
   const causes = recent.filter(event => event.is_cause);
   if (!hasLeader) return { before: change.after, after: null, why: list(causes[0], causes.at(-1)) };

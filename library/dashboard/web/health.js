@@ -30,11 +30,11 @@ function verdictOf({ all, up, needed, unknown, leader }) {
   if (unknown) return leader ? 'following' : 'notFollowing';
   if (up < needed) return 'noMajority';
   if (!leader) return 'noLeader';
-  return up === all ? 'well' : 'degraded';
+  return up === all ? 'healthy' : 'degraded';
 }
 
 /** The severity of each verdict. */
-export const levels = { empty: 'wait', following: 'good', notFollowing: 'wait', noMajority: 'bad', noLeader: 'wait', degraded: 'warn', well: 'good' };
+export const levels = { empty: 'wait', following: 'good', notFollowing: 'wait', noMajority: 'bad', noLeader: 'wait', degraded: 'warn', healthy: 'good' };
 
 function problemsOf(frame, leader) {
   const members = frame.replicas.filter(({ part, condition }) => part !== 'none' && condition !== 'unknown');

@@ -15,8 +15,8 @@ export class History {
   /** Cluster metrics, sampled about once per second. */
   samples = [];
   /**
-   * Leader changes: `{ time, before, after, gone }`. `before` is the previous change, and `gone` is
-   * when the leadership ended.
+   * Leader changes: `{ time, before, after, endedAt }`. `before` is the previous change, and `endedAt`
+   * is when the leadership ended.
    */
   changes = [];
 
@@ -36,20 +36,20 @@ export class History {
     this.frames.push(frame);
     for (const event of frame.events ?? []) this.events.push({ ...event, frame });
     const leader = leaderOf(frame);
-    this.#change(leader, frame.time);
-    this.#sample(leader, frame);
-    if (this.frames.length % 1000 === 0) this.#forget(frame.time);
+    this.#recordLeader(leader, frame.time);
+    this.#recordSample(leader, frame);
+    if (this.frames.length % 1000 === 0) this.#prune(frame.time);
   }
 
-  #change(leader, time) {
+  #recordLeader(leader, time) {
     const last = this.changes.at(-1);
-    const same = leader && last?.after.id === leader.id && last.after.term === leader.term;
-    if (last && !same) last.gone ??= time;
-    if (same) last.gone = undefined;
+    const isSameLeader = leader && last?.after.id === leader.id && last.after.term === leader.term;
+    if (last && !isSameLeader) last.endedAt ??= time;
+    if (isSameLeader) last.endedAt = undefined;
     else if (leader) this.changes.push({ time, before: last, after: leader });
   }
 
-  #sample(leader, { time, replicas }) {
+  #recordSample(leader, { time, replicas }) {
     const last = this.samples.at(-1);
     if (last && time - last.time < SAMPLE_INTERVAL) return;
     // Any replica's disk can delay a commit, so report the highest sync latency.
@@ -58,7 +58,7 @@ export class History {
     this.samples.push({ time, figures: figures ?? null });
   }
 
-  #forget(now) {
+  #prune(now) {
     this.events = this.events.slice(-EVENTS_MAX);
     const first = this.events[0]?.frame.time ?? now;
     const isRetained = frame => (frame.events?.length ? frame.time >= first : frame.time > now - RETENTION);

@@ -1,6 +1,6 @@
 // The connection to a live cluster.
 
-/** The server sends a frame every second, so a longer gap indicates a lost connection. */
+/** The server sends ten frames per second, so a gap of this length indicates a lost connection. */
 const SILENCE_MAX = 3000;
 /**
  * Reconnect delays. The delay is longer while the connection is open, because reconnecting resends

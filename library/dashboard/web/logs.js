@@ -10,7 +10,7 @@ export const stages = ['written', 'flushed', 'committed', 'applied'];
 const SIZE_MIN = 40;
 
 /** Returns the range of log indexes to display, which is the same for all replicas. */
-export function partOf(frame) {
+export function visibleRange(frame) {
   const logs = frame.replicas.map(({ log }) => log);
   const to = Math.max(0, ...logs.map(({ written }) => written));
   // Widen the index range to include running replicas that are lagging. The log of a replica that
@@ -19,29 +19,30 @@ export function partOf(frame) {
   const positions = running.map(({ log }) => Math.min(log.applied, log.flushed));
   const lag = to - Math.min(to, ...positions);
   let size = SIZE_MIN;
+  // Grow in round steps (40, 100, 250, 500, ...), so that the scale rarely changes.
   while (size < lag * 1.2) size *= size % 4 ? 2 : 2.5;
   return { from: to - size + 1, size, to };
 }
 
 /** The index axis above the logs. */
-export function Axis({ part }) {
+export function Axis({ range }) {
   const words = useWords();
   return html`
-    <span>${words.entries(number(Math.max(1, part.from)), number(Math.max(1, part.to)))}</span>
+    <span>${words.entries(number(Math.max(1, range.from)), number(Math.max(1, range.to)))}</span>
     <span class="key" aria-hidden="true">${stages.map(stage => html`<i class=${stage} />${words.stages[stage].toLowerCase()} `)}</span>`;
 }
 
-export function Log({ log, part }) {
+export function Log({ log, range }) {
   const words = useWords();
-  const { from, size } = part;
+  const { from, size } = range;
   const share = index => `${(Math.min(size, Math.max(0, index - from + 1)) / size) * 100}%`;
-  const before = log.written < from;
+  const endsBeforeRange = log.written < from;
   return html`
     <div class="log">
       <span class="hidden">${words.logText(log, number)}</span>
       <div class="strip" aria-hidden="true">
         ${stages.map(stage => html`<i class=${stage} style="width:${share(Math.min(log[stage], Math.max(log.written, log.committed)))}" />`)}
-        ${before && html`<span>${log.written === 0 ? words.emptyLog : words.farBehind(number(from - log.written - 1))}</span>`}
+        ${endsBeforeRange && html`<span>${log.written === 0 ? words.emptyLog : words.farBehind(number(from - log.written - 1))}</span>`}
       </div>
     </div>`;
 }

@@ -16,14 +16,14 @@ const state = {
   /** The selected event, or `null` for the live view. */
   selected: null,
   /** The response to the last action. */
-  answer: null,
+  response: null,
   failed: null,
 };
 
 let isRenderScheduled = false;
 
 /** Schedules a render, batching all changes until the next animation frame. */
-function changed() {
+function scheduleRender() {
   if (isRenderScheduled) return;
   isRenderScheduled = true;
   requestAnimationFrame(() => {
@@ -34,7 +34,7 @@ function changed() {
 
 const set = changes => {
   Object.assign(state, changes);
-  changed();
+  scheduleRender();
 };
 
 const actions = {
@@ -49,14 +49,14 @@ const actions = {
   async send(request) {
     try {
       const response = await fetch('do', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(request) });
-      const answer = await response.json();
-      return { ...answer, text: answer.text?.[state.language], failed: !response.ok };
+      const body = await response.json();
+      return { ...body, text: body.text?.[state.language], failed: !response.ok };
     } catch {
       return { text: languages[state.language].failed, failed: true };
     }
   },
   async act(request) {
-    set({ answer: await actions.send(request) });
+    set({ response: await actions.send(request) });
   },
 };
 
@@ -77,7 +77,7 @@ function watchCluster() {
   const addFrame = frame => {
     if (frame.time <= state.live.last?.time) return;
     state.live.add(frame);
-    changed();
+    scheduleRender();
   };
   follow(addFrame, lost => (lost || state.lost) && set({ lost }));
 }

@@ -39,14 +39,14 @@ function Content({ state, actions, words }) {
 }
 
 function Live({ state, actions, words }) {
-  const { live: history, selected, lost, about, answer } = state;
+  const { live: history, selected, lost, about, response } = state;
   const frame = selected?.frame ?? history.last;
   const act = about.mode === 'demo' && !selected ? actions.act : null;
-  const full = frame.replicas.length >= about.max_replicas;
+  const isFull = frame.replicas.length >= about.max_replicas;
   const buttons = act && html`
     <div class="group-actions">
-      <${Button} off=${full} onClick=${() => act({ action: 'add' })}>${words.add}<//>
-      <p role="status" class=${answer?.failed ? 'bad' : ''}>${answer?.text}</p>
+      <${Button} isDisabled=${isFull} onClick=${() => act({ action: 'add' })}>${words.add}<//>
+      <p role="status" class=${response?.failed ? 'bad' : ''}>${response?.text}</p>
       <p class="meaning">${words.actionsWhy}</p>
     </div>`;
   return html`
@@ -73,8 +73,8 @@ function Past({ history, selected, lost, actions, words }) {
         ${lost && html`<br /><strong role="alert">${words.lost(clock(lost))}</strong>`}
       </span>
       <span class="buttons">
-        <${Button} off=${at <= 0} onClick=${() => actions.choose(events[at - 1])}>${words.earlier}<//>
-        <${Button} off=${at >= events.length - 1} onClick=${() => actions.choose(events[at + 1])}>${words.later}<//>
+        <${Button} isDisabled=${at <= 0} onClick=${() => actions.choose(events[at - 1])}>${words.earlier}<//>
+        <${Button} isDisabled=${at >= events.length - 1} onClick=${() => actions.choose(events[at + 1])}>${words.later}<//>
         <${Button} class="main" onClick=${back}>${words.now}<//>
       </span>
     </div>`;
@@ -83,12 +83,12 @@ function Past({ history, selected, lost, actions, words }) {
 /** The cluster at one point in time, with the events that led up to it. */
 function Cluster({ history, frame, past, selected, lost, act, buttons, choose, children }) {
   const health = healthOf(frame);
-  const still = matchMedia('(prefers-reduced-motion: reduce)').matches;
+  const hidesTimer = matchMedia('(prefers-reduced-motion: reduce)').matches;
   return html`
     <div class="group ${lost ? 'lost' : ''} ${past ? 'old' : ''}">
       <${Verdict} health=${health} lost=${lost} now=${Date.now()} />
       <div class="replicas-side">
-        <${Ring} frame=${frame} still=${still} />
+        <${Ring} frame=${frame} hidesTimer=${hidesTimer} />
         <div class="why">
           <${Majority} health=${health} />
           <${StageLegend} health=${health} />

@@ -4,13 +4,13 @@ import { html } from './preact.js';
 import { number, short } from './format.js';
 import { behindLeader } from './health.js';
 import { leaderOf, termOf } from './history.js';
-import { Axis, Log, partOf } from './logs.js';
+import { Axis, Log, visibleRange } from './logs.js';
 import { Button } from './shared.js';
 import { useWords } from './words.js';
 
 export function Replicas({ frame, act }) {
   const words = useWords();
-  const part = partOf(frame);
+  const range = visibleRange(frame);
   const leader = leaderOf(frame);
   const columns = ['replica', 'state', 'term', 'log', 'behind', 'roundTrip', ...(act ? ['actions'] : [])];
   // The rows use CSS grid, which makes some browsers drop table semantics, so set the ARIA roles
@@ -21,16 +21,16 @@ export function Replicas({ frame, act }) {
         ${columns.map(column => html`
           <th key=${column} role="columnheader" class=${column}>
             <span class=${column === 'log' ? 'title' : 'hidden'}>${words.columns[column]}</span>
-            ${column === 'log' && html`<${Axis} part=${part} />`}
+            ${column === 'log' && html`<${Axis} range=${range} />`}
           </th>`)}
       </tr></thead>
       <tbody role="rowgroup">
-        ${frame.replicas.map(replica => html`<${Row} key=${replica.id} ...${{ replica, leader, part, act }} />`)}
+        ${frame.replicas.map(replica => html`<${Row} key=${replica.id} ...${{ replica, leader, range, act }} />`)}
       </tbody>
     </table>`;
 }
 
-function Row({ replica, leader, part, act }) {
+function Row({ replica, leader, range, act }) {
   const words = useWords();
   const isRunning = replica.condition === 'runs';
   const follower = leader?.followers?.find(({ id }) => id === replica.id);
@@ -40,7 +40,7 @@ function Row({ replica, leader, part, act }) {
       <th role="rowheader" scope="row" class="replica">${replica.name}</th>
       <td role="cell" class="state">${state.filter(Boolean).join(' · ')}</td>
       <td role="cell" class="term">${words.term} ${termOf(replica)}</td>
-      <td role="cell" class="log">${replica.is_inferred ? html`<span class="meaning">${words.noReport}</span>` : html`<${Log} log=${replica.log} part=${part} />`}</td>
+      <td role="cell" class="log">${replica.is_inferred ? html`<span class="meaning">${words.noReport}</span>` : html`<${Log} log=${replica.log} range=${range} />`}</td>
       <td role="cell" class="behind">${follower && lag(words, leader, follower)}</td>
       <td role="cell" class="roundTrip">${follower?.round_trip != null && words.roundTrip(short(follower.round_trip, words.units))}
         ${isRunning && replica.timer && html`<div class="electionTimeout">${words.electionTimeout(short(replica.timer.timeout, words.units))}</div>`}</td>
@@ -68,7 +68,7 @@ function Actions({ replica, leader, act }) {
     [condition === 'cut-off' ? 'mend' : 'cut-off', !['runs', 'cut-off'].includes(condition)],
     ['replace', !leader || ['runs', 'starts', 'joining'].includes(condition)],
   ];
-  return buttons.map(([action, off], at) => html`
-    <${Button} key=${at} off=${off} title=${words.actionTitles[action]} aria-label="${words.actions[action]} ${name}"
+  return buttons.map(([action, isDisabled], at) => html`
+    <${Button} key=${at} isDisabled=${isDisabled} title=${words.actionTitles[action]} aria-label="${words.actions[action]} ${name}"
       onClick=${() => act({ action, replica: name })}>${words.actions[action]}<//>`);
 }

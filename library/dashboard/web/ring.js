@@ -10,7 +10,7 @@ import { useWords } from './words.js';
 /** Below this width, the diagram is compact and omits details that the table also shows. */
 const WIDE = 420;
 
-export function Ring({ frame, still }) {
+export function Ring({ frame, hidesTimer }) {
   const words = useWords();
   const box = useRef();
   const width = useWidth(box);
@@ -23,11 +23,11 @@ export function Ring({ frame, still }) {
           ${leader && frame.replicas.filter(to => to !== leader && to.condition !== 'unknown').map(to => html`
             <${Link} key=${to.id} leader=${leader} to=${to} places=${places} />`)}
           ${frame.replicas.map(replica => html`
-            <${Node} key=${replica.id} replica=${replica} places=${places} still=${still} />`)}
+            <${Node} key=${replica.id} replica=${replica} places=${places} hidesTimer=${hidesTimer} />`)}
         </svg>`}
       <figcaption>
         <p>${words.termLegend}</p>
-        ${!still && frame.replicas.some(({ timer }) => timer) && html`<p>${words.ringLegend}</p>`}
+        ${!hidesTimer && frame.replicas.some(({ timer }) => timer) && html`<p>${words.ringLegend}</p>`}
       </figcaption>
     </figure>`;
 }
@@ -57,21 +57,21 @@ export function placesIn(width, replicas, fixedHeight) {
   return { places, radius, height, wide, labelled: replicas.length <= (wide ? 5 : 3) };
 }
 
-/** Draws a replica. `still` hides the animated election timer. */
-export function Node({ replica, places, still }) {
+/** Draws a replica. `hidesTimer` hides the animated election timer. */
+export function Node({ replica, places, hidesTimer }) {
   const words = useWords();
   const { x, y, up, name } = places.places.get(replica.id);
   const { radius } = places;
   const isRunning = replica.condition === 'runs';
   const state = isRunning ? words.states[replica.state] : words.conditions[replica.condition];
-  const part = words.parts[replica.part];
-  const detail = part && replica.part !== 'voter' ? `${part}${isRunning ? '' : ` · ${state}`}` : state;
+  const role = words.parts[replica.part];
+  const detail = role && replica.part !== 'voter' ? `${role}${isRunning ? '' : ` · ${state}`}` : state;
   const first = up ? -radius - 27 : radius + 22;
   return html`
     <g class="node ${isRunning ? replica.state : replica.condition} ${replica.part}" transform="translate(${x} ${y})">
       <title>${replica.name}: ${detail}, ${words.term} ${termOf(replica)}</title>
       <circle class="body" r=${radius} />
-      ${isRunning && replica.timer && !still && html`<${TimerArc} timer=${replica.timer} radius=${radius + 5} />`}
+      ${isRunning && replica.timer && !hidesTimer && html`<${TimerArc} timer=${replica.timer} radius=${radius + 5} />`}
       ${!isRunning && replica.condition !== 'unknown' && html`<path class="strike" d="M${-radius * 0.7} ${radius * 0.7}L${radius * 0.7} ${-radius * 0.7}" />`}
       <text class="small" y=${-radius * 0.3}>${words.term}</text>
       <text class="number" y=${radius * 0.42}>${termOf(replica)}</text>
@@ -81,10 +81,10 @@ export function Node({ replica, places, still }) {
 }
 
 function TimerArc({ timer, radius }) {
-  const part = Math.min(1, timer.elapsed / timer.timeout) || 0;
+  const fraction = Math.min(1, timer.elapsed / timer.timeout) || 0;
   return html`
     <circle class="track" r=${radius} />
-    <circle class="timer" r=${radius} pathLength="1" transform="rotate(-90)" stroke-dasharray="${part} 2" />`;
+    <circle class="timer" r=${radius} pathLength="1" transform="rotate(-90)" stroke-dasharray="${fraction} 2" />`;
 }
 
 /** Estimates the width of a text. Chinese characters are full-width. */

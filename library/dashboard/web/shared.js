@@ -26,9 +26,9 @@ export function useTitle(sentence) {
 /**
  * A button that uses `aria-disabled`, so that it keeps the focus if clicking it disables it.
  */
-export function Button({ off = false, onClick, children, ...rest }) {
-  const click = event => (off ? event.preventDefault() : onClick?.(event));
-  return html`<button type="button" aria-disabled=${off ? 'true' : undefined} onClick=${click} ...${rest}>${children}</button>`;
+export function Button({ isDisabled = false, onClick, children, ...rest }) {
+  const click = event => (isDisabled ? event.preventDefault() : onClick?.(event));
+  return html`<button type="button" aria-disabled=${isDisabled ? 'true' : undefined} onClick=${click} ...${rest}>${children}</button>`;
 }
 
 /** Renders an event as a sentence with the replica as its subject. */

@@ -12,13 +12,13 @@ export function TryIt({ url, send }) {
   const words = useWords();
   const [key, setKey] = useState('greeting');
   const [value, setValue] = useState('hello');
-  const [answers, setAnswers] = useState([]);
-  const show = text => setAnswers(old => [text, ...old].slice(0, RESPONSES_MAX));
+  const [responses, setResponses] = useState([]);
+  const show = text => setResponses(old => [text, ...old].slice(0, RESPONSES_MAX));
   const [watched, watch] = useWatch(send, show, words);
   const put = async () => show((await send({ action: 'put', key, value })).text);
   const get = async () => {
-    const answer = await send({ action: 'get', key });
-    show(answer.failed ? answer.text : words.got(key, answer.value));
+    const response = await send({ action: 'get', key });
+    show(response.failed ? response.text : words.got(key, response.value));
   };
   const curl = `curl ${quoted(`${url}/keys/${encodeURIComponent(key)}`)}`;
   const ways = [
@@ -38,7 +38,7 @@ export function TryIt({ url, send }) {
         ${ways.map(([id, name, run, command]) => html`
           <li key=${id}><button type="button" onClick=${run}>${name}</button><code>${command}</code><${Copy} text=${command} what=${words[id]} /></li>`)}
       </ul>
-      <ol class="answers" role="log" aria-label=${words.answers}>${answers.map(text => html`<li>${text}</li>`)}</ol>
+      <ol class="answers" role="log" aria-label=${words.answers}>${responses.map(text => html`<li>${text}</li>`)}</ol>
     </section>`;
 }
 
@@ -55,7 +55,10 @@ function useWatch(send, show, words) {
     const read = async () => {
       const { failed, value } = await send({ action: 'get', key });
       if (!watching) return;
-      if (!failed && value !== last) latest.current.show(latest.current.words.got(key, last = value));
+      if (!failed && value !== last) {
+        last = value;
+        latest.current.show(latest.current.words.got(key, value));
+      }
       setTimeout(read, WATCH_INTERVAL);
     };
     read();

@@ -24,7 +24,7 @@ const en = {
   empty: () => 'No replicas discovered yet.',
   noMajority: h => `No quorum: ${h.up} of ${h.all} online. Writes are blocked until ${h.missing} more ${is(h.missing)} back.`,
   noLeader: h => `No leader: ${h.up} of ${h.all} online. Writes are blocked until a leader is elected.`,
-  well: h => `Healthy: ${replica(h.leader)} is the leader, ${h.up} of ${h.all} online. `
+  healthy: h => `Healthy: ${replica(h.leader)} is the leader, ${h.up} of ${h.all} online. `
     + (h.spare ? `The cluster tolerates ${h.spare} ${failures(h.spare)}.` : 'Any failure will block writes.'),
   following: h => `${subject(h.leader)} is the leader. To see the other followers, merge their dashboards or open the leader's.`,
   notFollowing: () => 'This replica has no leader. To see the other replicas, merge their dashboards.',
@@ -134,7 +134,7 @@ const zh = {
   empty: () => '还没有已知的副本。',
   noMajority: h => `没有多数：${h.all} 个副本中只有 ${h.up} 个应答。再有 ${h.missing} 个恢复之前，无法写入。`,
   noLeader: h => `没有领导者：${h.all} 个副本中有 ${h.up} 个应答。其中一个赢得选举之前，写入需要等待。`,
-  well: h => `一切正常：${fuben(h.leader)} 是领导者，${h.all} 个副本中有 ${h.up} 个应答。` + (h.spare ? `可以坏 ${h.spare} 个。` : '坏一个，写入就会停止，直到它恢复。'),
+  healthy: h => `一切正常：${fuben(h.leader)} 是领导者，${h.all} 个副本中有 ${h.up} 个应答。` + (h.spare ? `可以坏 ${h.spare} 个。` : '坏一个，写入就会停止，直到它恢复。'),
   following: h => `${fuben(h.leader)} 是领导者。要查看其他跟随者，请合并它们的仪表盘，或打开领导者的仪表盘。`,
   notFollowing: () => '这个副本没有领导者。要查看其他副本，请合并它们的仪表盘。',
   degraded: h => `${h.all} 个副本中有 ${h.all - h.up} 个${h.gone ? '停机' : '没有应答'}：写入照常。` + (h.spare ? `还可以再坏 ${h.spare} 个。` : '再坏一个，写入就会停止，直到它恢复。'),
