@@ -45,19 +45,19 @@ pub fn read_greeting(mut bytes: &[u8]) -> Result<u64, Reason> {
     Ok(greeting.endpoint)
 }
 
-/// Encodes an acceptor's answer, which is either its endpoint ID or a rejection message.
-pub fn answer(answer: Result<u64, String>) -> Bytes {
-    match answer {
+/// Encodes an acceptor's reply, which is either its endpoint ID or a rejection message.
+pub fn reply(reply: Result<u64, String>) -> Bytes {
+    match reply {
         Ok(endpoint) => HandshakeReply::Welcome(endpoint).encode(),
         Err(text) => HandshakeReply::Rejected(text).encode(),
     }
 }
 
-/// Decodes an acceptor's answer.
+/// Decodes an acceptor's reply.
 ///
 /// # Errors
-/// Fails if the bytes are not a valid answer.
-pub fn read_answer(mut bytes: &[u8]) -> Result<Result<u64, String>, Reason> {
+/// Fails if the bytes are not a valid reply.
+pub fn read_reply(mut bytes: &[u8]) -> Result<Result<u64, String>, Reason> {
     Ok(match handshake::read_reply(&mut bytes).map_err(reason)? {
         HandshakeReply::Welcome(endpoint) => Ok(endpoint),
         HandshakeReply::Rejected(text) => Err(text),

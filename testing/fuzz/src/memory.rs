@@ -9,7 +9,7 @@ static GLOBAL: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// Runs `decode`, and panics if it allocates more than `max_bytes` bytes in total. Memory that has
 /// been freed again still counts toward the total.
-pub fn within<T>(max_bytes: usize, decode: impl FnOnce() -> T) -> T {
+pub fn with_allocation_limit<T>(max_bytes: usize, decode: impl FnOnce() -> T) -> T {
     let region = Region::new(GLOBAL);
     let decoded = decode();
     let bytes = region.change().bytes_allocated;

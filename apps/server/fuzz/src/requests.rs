@@ -1,19 +1,20 @@
 //! Generates arbitrary client requests. Only a few distinct keys are used, so that requests often
-//! affect the same key.
+//! affect the same key. `Arbitrary` cannot be derived, because these types are generated.
 
-use arbtest::arbitrary::{Result, Unstructured};
+use arbitrary::{Result, Unstructured};
 use bytes::Bytes;
 use littleraft_api::etcdserverpb::compare::TargetUnion;
 use littleraft_api::etcdserverpb::request_op::Request;
 use littleraft_api::etcdserverpb::{
     CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use littleraft_fuzz::{list, number, payload};
 use littleraft_server::command::command::Kind;
 use littleraft_server::command::{MemberAttributes, RaiseRevision};
 
 const DEPTH_MAX: usize = 3;
+const LIST_LENGTH_MAX: usize = 4;
 
+/// Generates a command that changes keys or members.
 pub fn command(u: &mut Unstructured<'_>) -> Result<Kind> {
     Ok(match u.int_in_range(0..=10)? {
         0 => Kind::DeleteRange(delete(u)?),
@@ -22,18 +23,19 @@ pub fn command(u: &mut Unstructured<'_>) -> Result<Kind> {
             physical: false,
         }),
         2 => Kind::Attributes(MemberAttributes {
-            id: number(u)?,
+            id: u.arbitrary()?,
             name: u.arbitrary()?,
-            client_urls: list(u, |u| u.arbitrary())?,
+            client_urls: u.arbitrary()?,
             token_key: None,
             archives: u.arbitrary()?,
         }),
-        3 => Kind::RaiseRevision(RaiseRevision { by: number(u)? }),
+        3 => Kind::RaiseRevision(RaiseRevision { by: u.arbitrary()? }),
         4..=6 => Kind::Txn(txn(u)?),
         _ => Kind::Put(put(u)?),
     })
 }
 
+/// Generates a range request.
 pub fn range(u: &mut Unstructured<'_>) -> Result<RangeRequest> {
     Ok(RangeRequest {
         key: key(u)?,
@@ -52,7 +54,7 @@ pub fn range(u: &mut Unstructured<'_>) -> Result<RangeRequest> {
     })
 }
 
-pub fn put(u: &mut Unstructured<'_>) -> Result<PutRequest> {
+fn put(u: &mut Unstructured<'_>) -> Result<PutRequest> {
     let plain = u.ratio(3, 4)?;
     Ok(PutRequest {
         key: key(u)?,
@@ -72,6 +74,7 @@ fn delete(u: &mut Unstructured<'_>) -> Result<DeleteRangeRequest> {
     })
 }
 
+/// Generates a transaction, which may be nested.
 pub fn txn(u: &mut Unstructured<'_>) -> Result<TxnRequest> {
     nested_txn(u, 0)
 }
@@ -150,4 +153,16 @@ fn enum_value(u: &mut Unstructured<'_>) -> Result<i32> {
     } else {
         u.int_in_range(0..=4)
     }
+}
+
+fn payload(u: &mut Unstructured<'_>) -> Result<Bytes> {
+    u.arbitrary::<Vec<u8>>().map(Bytes::from)
+}
+
+fn list<T>(
+    u: &mut Unstructured<'_>,
+    generate: impl Fn(&mut Unstructured<'_>) -> Result<T>,
+) -> Result<Vec<T>> {
+    let length = u.int_in_range(0..=LIST_LENGTH_MAX)?;
+    (0..length).map(|_| generate(u)).collect()
 }
