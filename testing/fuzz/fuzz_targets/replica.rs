@@ -1,192 +1,189 @@
-//! Feeds arbitrary peer messages and requests to the Raft core, in arbitrary order.
+//! Runs three Raft cores, and drops, reorders, corrupts and replaces their messages.
+//!
+//! Raft does not tolerate corrupt messages, so the replicas may diverge. They must not panic.
 
 #![no_main]
 
+use std::collections::VecDeque;
+
 use arbitrary::Arbitrary;
+use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use littleraft_core::message::Body;
 use littleraft_core::{
-    Change, Codec, Config, Entry, EntryKind, Identity, Input, Member, MemberId, Membership,
-    Message, Now, Proposal, Raft, ReplicaId, Restored, SnapshotMeta,
+    Change, Codec, Config, Identity, Input, Member, Membership, Message, Now, Outputs, Proposal,
+    Raft, ReplicaId, Restored, SnapshotMeta,
 };
-use littleraft_fuzz::Decoded;
+use littleraft_fuzz::{Corruption, Decoded};
 
-const CLUSTER: u64 = 9;
-const TICK_NANOS: u64 = 10_000_000;
+const REPLICAS: u64 = 3;
+const TICK_NANOS: u64 = 20_000_000;
+const EVENTS_MAX: usize = 100;
 
+/// An event in the cluster. The events that concern a message apply to the oldest one in flight.
 #[derive(Arbitrary, Debug)]
 enum Event {
-    Elapse {
-        ticks: u8,
-    },
-    SetWallClock(u64),
-    Read(u8),
+    Deliver { count: u8 },
+    Drop,
+    Delay,
+    Corrupt(Corruption),
+    ReplaceBody(Decoded<Body>),
+    Elapse { replica: u8, ticks: u8 },
+    Request { replica: u8, request: Request },
+}
+
+#[derive(Arbitrary, Debug)]
+enum Request {
+    Command(u8),
     Propose(u8, Decoded<Proposal>),
-    ProposeChanges(u8, Decoded<Vec<Change>>),
-    Receive {
-        sender: Sender,
-        term: Term,
-        body: Decoded<Body>,
-        /// Replaces the payloads of membership entries, which are unlikely to be valid otherwise.
-        membership: Option<Decoded<Membership>>,
-    },
-}
-
-#[derive(Arbitrary, Debug)]
-enum Sender {
-    Second,
-    Third,
-    Any {
-        replica: u8,
-        directory_id: u8,
-        process: u8,
-    },
-}
-
-/// The term of a message, relative to that of the replica.
-#[derive(Arbitrary, Debug)]
-enum Term {
-    Current,
-    Next,
-    Any(u64),
+    Change(u8, Decoded<Change>),
+    Read(u8),
+    Query(u8),
+    TransferLeadership(Option<u8>),
 }
 
 fuzz_target!(|events: Vec<Event>| {
-    let mut replica = Replica::new();
-    for event in events {
-        if let Some(input) = replica.input_for(event) {
-            replica.step(input);
-        }
+    let mut cluster = Cluster::new();
+    for event in events.into_iter().take(EVENTS_MAX) {
+        cluster.handle(event);
     }
 });
 
-/// The replica under test, which is the first in a cluster of three and starts with an empty log.
-struct Replica {
-    raft: Raft,
+struct Cluster {
+    replicas: Vec<Raft>,
+    in_flight: VecDeque<Box<Message>>,
     now: Now,
 }
 
-impl Replica {
+impl Cluster {
     fn new() -> Self {
-        let members = (1..=3).map(|id| Member {
-            directory_id: Some(id),
-            ..Member::voter(id, "")
-        });
-        let identity = Identity {
-            cluster: CLUSTER,
-            replica: ReplicaId(1),
-            directory_id: 1,
-        };
-        let restored = Restored {
-            base: SnapshotMeta {
-                membership: Membership::initial(members),
-                ..SnapshotMeta::default()
-            },
-            ..Restored::default()
-        };
-        let now = Now::default();
-        let raft = Raft::new(Config::new(&identity, 0), restored, now);
-        let raft = raft.expect("config should be valid");
-        Self { raft, now }
-    }
-
-    /// Converts an event to an input, and advances the clocks if the event does.
-    fn input_for(&mut self, event: Event) -> Option<Input> {
-        Some(match event {
-            Event::Elapse { ticks } => {
-                self.now.monotonic += u64::from(ticks) * TICK_NANOS;
-                Input::Wake
-            }
-            Event::SetWallClock(nanos) => {
-                self.now.wall = nanos;
-                Input::Wake
-            }
-            Event::Read(id) => Input::Read(id.into()),
-            Event::Propose(number, proposal) => Input::Propose {
-                number: number.into(),
-                proposal: proposal.0?,
-            },
-            Event::ProposeChanges(number, changes) => Input::Propose {
-                number: number.into(),
-                proposal: Proposal::changes(&changes.0?),
-            },
-            Event::Receive {
-                sender,
-                term,
-                body,
-                membership,
-            } => {
-                let mut body = body.0?;
-                if let Some(Decoded(Some(membership))) = membership {
-                    set_memberships(&mut body, &membership);
-                }
-                Input::Message(Box::new(self.message(sender, term, body)))
-            }
-        })
-    }
-
-    fn message(&self, sender: Sender, term: Term, body: Body) -> Message {
-        let (from, process) = match sender {
-            Sender::Second => (MemberId::new(2, 2), 1),
-            Sender::Third => (MemberId::new(3, 3), 1),
-            Sender::Any {
-                replica,
-                directory_id,
-                process,
-            } => {
-                let member = MemberId::new(u64::from(replica), directory_id.into());
-                (member, process.into())
-            }
-        };
-        Message {
-            cluster: CLUSTER,
-            from,
-            to: self.raft.config().id,
-            process,
-            term: match term {
-                Term::Current => self.raft.term(),
-                Term::Next => self.raft.term() + 1,
-                Term::Any(term) => term,
-            },
-            body,
+        Self {
+            replicas: (1..=REPLICAS).map(new_replica).collect(),
+            in_flight: VecDeque::new(),
+            now: Now::default(),
         }
     }
 
-    /// Handles `input`, and then completes all storage work at once.
-    fn step(&mut self, input: Input) {
-        let mut inputs = vec![input];
-        while !inputs.is_empty() {
-            for input in inputs.drain(..) {
-                self.raft.step(self.now, input);
-            }
-            let outputs = self.raft.outputs(self.now);
-            if let Some(write) = outputs.write {
-                inputs.push(Input::Synced(write.id));
-            }
-            if let Some(index) = outputs.apply.last() {
-                inputs.push(Input::Applied(index));
-            }
-            for (_, chunk) in outputs.chunks {
-                if chunk.done {
-                    inputs.push(Input::SnapshotStored(chunk.base));
+    fn handle(&mut self, event: Event) {
+        match event {
+            Event::Deliver { count } => (0..count).for_each(|_| self.deliver()),
+            Event::Drop => drop(self.in_flight.pop_front()),
+            Event::Delay => self.in_flight.rotate_left(self.in_flight.len().min(1)),
+            Event::Corrupt(corruption) => {
+                if let Some(message) = self.in_flight.front_mut() {
+                    corrupt(message, &corruption);
                 }
             }
-            for fetch in outputs.fetch {
-                inputs.push(Input::Fetched(fetch.to, Vec::new()));
+            Event::ReplaceBody(Decoded(body)) => {
+                if let Some(message) = self.in_flight.front_mut()
+                    && let Some(body) = body
+                {
+                    message.body = body;
+                }
             }
+            Event::Elapse { replica, ticks } => {
+                self.now.monotonic += u64::from(ticks) * TICK_NANOS;
+                self.now.wall = self.now.monotonic;
+                self.step(replica.into(), Input::Wake);
+            }
+            Event::Request { replica, request } => {
+                if let Some(input) = request.into_input() {
+                    self.step(replica.into(), input);
+                }
+            }
+        }
+    }
+
+    fn deliver(&mut self) {
+        if let Some(message) = self.in_flight.pop_front() {
+            self.step(message.to.replica.0, Input::Message(message));
+        }
+    }
+
+    /// Passes `input` to a replica, whose `id` wraps around, and completes its storage work at once.
+    fn step(&mut self, id: u64, input: Input) {
+        let raft = &mut self.replicas[(id.wrapping_sub(1) % REPLICAS) as usize];
+        let mut inputs = vec![input];
+        while !inputs.is_empty() {
+            for input in inputs {
+                raft.step(self.now, input);
+            }
+            let mut outputs = raft.outputs(self.now);
+            self.in_flight.extend(outputs.messages.drain(..));
+            self.in_flight.extend(outputs.acknowledgement.take());
+            inputs = completions(outputs);
         }
     }
 }
 
-fn set_memberships(body: &mut Body, membership: &Membership) {
-    let Body::AppendEntries(append) = body else {
-        return;
+impl Request {
+    fn into_input(self) -> Option<Input> {
+        let propose = |number: u8, proposal| Input::Propose {
+            number: number.into(),
+            proposal,
+        };
+        Some(match self {
+            Self::Command(number) => propose(number, Proposal::command(0, Bytes::new())),
+            Self::Propose(number, proposal) => propose(number, proposal.0?),
+            Self::Change(number, change) => propose(number, Proposal::changes(&vec![change.0?])),
+            Self::Read(ticket) => Input::Read(ticket.into()),
+            Self::Query(number) => Input::Query(number.into(), Bytes::new()),
+            Self::TransferLeadership(target) => {
+                Input::TransferLeadership(target.map(|id| ReplicaId(id.into())))
+            }
+        })
+    }
+}
+
+fn new_replica(id: u64) -> Raft {
+    let members = (1..=REPLICAS).map(|id| Member {
+        directory_id: Some(id),
+        ..Member::voter(id, "")
+    });
+    let identity = Identity {
+        cluster: 9,
+        replica: ReplicaId(id),
+        directory_id: id,
     };
-    let mut entries: Vec<Entry> = append.entries.to_vec();
-    for entry in &mut entries {
-        if entry.kind == EntryKind::Membership {
-            entry.payload = membership.to_bytes();
+    let restored = Restored {
+        base: SnapshotMeta {
+            membership: Membership::initial(members),
+            ..SnapshotMeta::default()
+        },
+        ..Restored::default()
+    };
+    let raft = Raft::new(Config::new(&identity, id), restored, Now::default());
+    raft.expect("config should be valid")
+}
+
+/// Edits the encoding of `message`. An edit that makes it undecodable has no effect.
+fn corrupt(message: &mut Message, corruption: &Corruption) {
+    let mut bytes = message.to_bytes().to_vec();
+    corruption.edit(&mut bytes);
+    if let Ok(corrupted) = Message::decode(&mut bytes.into()) {
+        *message = corrupted;
+    }
+}
+
+/// Returns the inputs that report the completion of the work in `outputs`. Fetches fail.
+fn completions(outputs: Outputs) -> Vec<Input> {
+    let mut inputs = Vec::new();
+    if let Some(write) = outputs.write {
+        inputs.push(Input::Synced(write.id));
+    }
+    if let Some(index) = outputs.apply.last() {
+        inputs.push(Input::Applied(index));
+    }
+    for query in outputs.queries {
+        inputs.push(Input::QueryResponse(query, None));
+    }
+    for (_, chunk) in outputs.chunks {
+        if chunk.done {
+            inputs.push(Input::SnapshotStored(chunk.base));
         }
     }
-    append.entries = entries.into();
+    for fetch in outputs.fetch {
+        inputs.push(Input::Fetched(fetch.to, Vec::new()));
+    }
+    inputs
 }
