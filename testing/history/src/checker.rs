@@ -19,15 +19,15 @@ use crate::{Call, Content, Operation, Violation};
 ///
 /// Returns a violation if no order of the operations explains their responses.
 pub fn check(mut history: Vec<Operation>) -> Result<(), Box<Violation>> {
-    history.sort_by_key(|operation| operation.called);
+    history.sort_by_key(|operation| operation.invoked_at);
     let is_relevant = relevant_operations(&history);
     let mut search = Search::new(&history);
     for event in events(&history) {
         match event {
-            Event::Call(index) if is_relevant[index] => search.call(index),
-            Event::Call(_) => {}
-            Event::End(index) => {
-                if let Err(possible) = search.end(index) {
+            Event::Invocation(index) if is_relevant[index] => search.invoke(index),
+            Event::Invocation(_) => {}
+            Event::Completion(index) => {
+                if let Err(possible) = search.complete(index) {
                     return Err(Box::new(Violation {
                         key: history[index].key.clone(),
                         at: index,
@@ -65,8 +65,8 @@ pub fn check_each(history: Vec<Operation>) -> Result<(), Vec<Violation>> {
 
 #[derive(Clone, Copy)]
 enum Event {
-    Call(usize),
-    End(usize),
+    Invocation(usize),
+    Completion(usize),
 }
 
 /// Returns the invocations and responses in chronological order. If an invocation and a response
@@ -75,12 +75,15 @@ enum Event {
 fn events(history: &[Operation]) -> Vec<Event> {
     let mut events = Vec::new();
     for (index, operation) in history.iter().enumerate() {
-        events.push((operation.called, Event::Call(index)));
-        if let Some(ended) = operation.ended {
-            events.push((ended.max(operation.called), Event::End(index)));
+        events.push((operation.invoked_at, Event::Invocation(index)));
+        if let Some(completed_at) = operation.completed_at {
+            events.push((
+                completed_at.max(operation.invoked_at),
+                Event::Completion(index),
+            ));
         }
     }
-    events.sort_by_key(|(at, event)| (*at, matches!(event, Event::End(_))));
+    events.sort_by_key(|(at, event)| (*at, matches!(event, Event::Completion(_))));
     events.into_iter().map(|(_, event)| event).collect()
 }
 
@@ -94,9 +97,12 @@ fn relevant_operations(history: &[Operation]) -> Vec<bool> {
         .collect();
     let mut is_relevant: Vec<bool> = history
         .iter()
-        .map(|operation| operation.ended.is_some())
+        .map(|operation| operation.completed_at.is_some())
         .collect();
-    for operation in history.iter().filter(|operation| operation.ended.is_some()) {
+    for operation in history
+        .iter()
+        .filter(|operation| operation.completed_at.is_some())
+    {
         seen.extend(compared_with(operation));
     }
     loop {
@@ -121,7 +127,7 @@ fn relevant_operations(history: &[Operation]) -> Vec<bool> {
 /// its response does not include the register's previous value.
 fn compared_with(operation: &Operation) -> Option<u64> {
     match operation.call {
-        Call::Swap { expected, .. } => expected.0,
+        Call::CompareAndSwap { expected, .. } => expected.0,
         Call::Get | Call::Put { .. } => None,
     }
 }
@@ -179,13 +185,13 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn call(&mut self, index: usize) {
+    fn invoke(&mut self, index: usize) {
         self.pending.insert(index);
     }
 
     /// Completes an operation, and keeps only the configurations in which the operation has taken
     /// effect. If no such configuration exists, returns the values that the register may have held.
-    fn end(&mut self, index: usize) -> Result<(), Vec<Content>> {
+    fn complete(&mut self, index: usize) -> Result<(), Vec<Content>> {
         if !self.pending.contains(&index) {
             // The operation has already taken effect in all configurations.
             return Ok(());

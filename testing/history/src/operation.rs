@@ -19,8 +19,8 @@ pub enum Call {
         /// The new value.
         value: u64,
     },
-    /// Replaces the value if it equals the expected one (compare-and-swap).
-    Swap {
+    /// Replaces the value if it equals the expected one.
+    CompareAndSwap {
         /// The expected value.
         expected: Content,
         /// The new value.
@@ -38,10 +38,10 @@ pub struct Operation {
     /// The request.
     pub call: Call,
     /// The invocation time in nanoseconds. All operations must use the same clock.
-    pub called: u64,
+    pub invoked_at: u64,
     /// The completion time, or `None` if the outcome is unknown. Such an operation may take effect
     /// at any time after its invocation, or never.
-    pub ended: Option<u64>,
+    pub completed_at: Option<u64>,
     /// The register's previous content, if the response includes it. This is the value that a get
     /// returned, that a put replaced, or that a swap compared against.
     pub found: Option<Content>,
@@ -57,8 +57,8 @@ impl Operation {
         Some(match self.call {
             Call::Get => before,
             Call::Put { value } => Content(Some(value)),
-            Call::Swap { expected, value } if expected == before => Content(Some(value)),
-            Call::Swap { .. } => before,
+            Call::CompareAndSwap { expected, value } if expected == before => Content(Some(value)),
+            Call::CompareAndSwap { .. } => before,
         })
     }
 
@@ -67,7 +67,9 @@ impl Operation {
         match self.call {
             Call::Get => true,
             Call::Put { .. } => false,
-            Call::Swap { expected, .. } => self.found.is_some_and(|found| found != expected),
+            Call::CompareAndSwap { expected, .. } => {
+                self.found.is_some_and(|found| found != expected)
+            }
         }
     }
 
@@ -75,7 +77,7 @@ impl Operation {
     pub(crate) fn written(&self) -> Option<u64> {
         match self.call {
             Call::Get => None,
-            Call::Put { value } | Call::Swap { value, .. } => Some(value),
+            Call::Put { value } | Call::CompareAndSwap { value, .. } => Some(value),
         }
     }
 }
@@ -94,7 +96,7 @@ impl fmt::Display for Call {
         match self {
             Self::Get => f.write_str("get"),
             Self::Put { value } => write!(f, "put {value}"),
-            Self::Swap { expected, value } => write!(f, "swap {expected} for {value}"),
+            Self::CompareAndSwap { expected, value } => write!(f, "swap {expected} for {value}"),
         }
     }
 }
@@ -102,9 +104,9 @@ impl fmt::Display for Call {
 impl fmt::Display for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let milliseconds = |nanoseconds: u64| nanoseconds as f64 / 1e6;
-        write!(f, "{:>12.3} to ", milliseconds(self.called))?;
-        match self.ended {
-            Some(ended) => write!(f, "{:<12.3}", milliseconds(ended))?,
+        write!(f, "{:>12.3} to ", milliseconds(self.invoked_at))?;
+        match self.completed_at {
+            Some(completed_at) => write!(f, "{:<12.3}", milliseconds(completed_at))?,
             None => write!(f, "{:<12}", "?")?,
         }
         write!(f, " client {}: {}", self.client, self.call)?;

@@ -35,14 +35,14 @@ fn any_order_explains(history: &[Operation], content: Content, done: &mut Vec<us
         .collect();
     if remaining
         .iter()
-        .all(|index| history[*index].ended.is_none())
+        .all(|index| history[*index].completed_at.is_none())
     {
         return true;
     }
     remaining.iter().any(|&next| {
         let must_wait = remaining.iter().any(|other| {
-            let ended = history[*other].ended;
-            ended.is_some_and(|ended| ended < history[next].called)
+            let completed_at = history[*other].completed_at;
+            completed_at.is_some_and(|completed_at| completed_at < history[next].invoked_at)
         });
         let Some(after) = step(&history[next], content).filter(|_| !must_wait) else {
             return false;
@@ -59,7 +59,7 @@ fn step(operation: &Operation, content: Content) -> Option<Content> {
     let after = match operation.call {
         Call::Get => content,
         Call::Put { value } => Content(Some(value)),
-        Call::Swap { expected, value } => {
+        Call::CompareAndSwap { expected, value } => {
             if expected == content {
                 Content(Some(value))
             } else {
@@ -84,20 +84,20 @@ fn random_operation(random: &mut Rng, client: u64) -> Operation {
     let call = match random.u64(..3) {
         0 => Call::Get,
         1 => Call::Put { value },
-        _ => Call::Swap {
+        _ => Call::CompareAndSwap {
             expected: random_content(random),
             value,
         },
     };
-    let called = random.u64(..12);
+    let invoked_at = random.u64(..12);
     let has_completed = random.u64(..4) > 0;
     let reports_content = call == Call::Get || random.bool();
     Operation {
         client,
         key: "k".into(),
         call,
-        called,
-        ended: has_completed.then(|| called + random.u64(..8)),
+        invoked_at,
+        completed_at: has_completed.then(|| invoked_at + random.u64(..8)),
         found: (has_completed && reports_content).then(|| random_content(random)),
     }
 }

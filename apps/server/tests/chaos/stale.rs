@@ -90,8 +90,8 @@ impl Recorder {
             client: slot as u64,
             key: KEY.into(),
             call,
-            called: nanoseconds(invoked_at),
-            ended: Some(nanoseconds(self.journal.elapsed())),
+            invoked_at: nanoseconds(invoked_at),
+            completed_at: Some(nanoseconds(self.journal.elapsed())),
             found,
         }
     }

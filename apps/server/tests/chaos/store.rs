@@ -74,7 +74,7 @@ impl Store {
         let response = match call {
             Call::Get => self.get(key).await.map(Some),
             Call::Put { value } => self.put(key, Value(value), returns_previous).await,
-            Call::Swap { expected, value } => {
+            Call::CompareAndSwap { expected, value } => {
                 let swapped = self.swap(key, expected, Value(value));
                 swapped.await.map(Some)
             }

@@ -50,8 +50,8 @@ async fn read(client: &Client, key: &str, journal: &Journal) -> Result<Operation
                 client: READER,
                 key: key.into(),
                 call: Call::Get,
-                called: nanoseconds(invoked_at),
-                ended: Some(nanoseconds(journal.elapsed())),
+                invoked_at: nanoseconds(invoked_at),
+                completed_at: Some(nanoseconds(journal.elapsed())),
                 found,
             });
         }

@@ -169,8 +169,8 @@ impl Caller {
             client: self.number,
             key,
             call,
-            called: nanoseconds(invoked_at),
-            ended: completed_at.map(nanoseconds),
+            invoked_at: nanoseconds(invoked_at),
+            completed_at: completed_at.map(nanoseconds),
             found,
         });
     }
@@ -181,7 +181,7 @@ impl Caller {
             4..7 => Call::Put {
                 value: self.new_value(),
             },
-            _ => Call::Swap {
+            _ => Call::CompareAndSwap {
                 expected: self.last,
                 value: self.new_value(),
             },

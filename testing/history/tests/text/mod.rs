@@ -18,7 +18,7 @@ fn operation(row: &str) -> Operation {
         ["put", value] => Call::Put {
             value: number(value),
         },
-        ["swap", expected, value] => Call::Swap {
+        ["swap", expected, value] => Call::CompareAndSwap {
             expected: content(expected),
             value: number(value),
         },
@@ -28,8 +28,8 @@ fn operation(row: &str) -> Operation {
         client: u64::from_str_radix(words[0], 16).expect("client id should be hexadecimal"),
         key: "k".into(),
         call,
-        called: number(words[1]),
-        ended: (words[2] != "?").then(|| number(words[2])),
+        invoked_at: number(words[1]),
+        completed_at: (words[2] != "?").then(|| number(words[2])),
         found,
     }
 }

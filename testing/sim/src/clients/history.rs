@@ -23,8 +23,8 @@ pub(crate) struct History {
 
 #[derive(Debug)]
 struct Read {
-    called: u64,
-    ended: u64,
+    invoked_at: u64,
+    completed_at: u64,
     /// The last index that the read observed.
     applied: u64,
 }
@@ -36,17 +36,17 @@ impl History {
     }
 
     pub(crate) fn record_acknowledgment(&mut self, tag: u64) {
-        if let Some((_, ended)) = self.commands.get_mut(&tag) {
-            ended.get_or_insert(self.now);
+        if let Some((_, completed_at)) = self.commands.get_mut(&tag) {
+            completed_at.get_or_insert(self.now);
         }
     }
 
-    /// Records the result of a read that started at `called`.
-    pub(crate) fn record_read(&mut self, called: u64, applied: u64) {
-        let ended = self.now;
+    /// Records the result of a read that started at `invoked_at`.
+    pub(crate) fn record_read(&mut self, invoked_at: u64, applied: u64) {
+        let completed_at = self.now;
         self.reads.push(Read {
-            called,
-            ended,
+            invoked_at,
+            completed_at,
             applied,
         });
     }
@@ -58,9 +58,15 @@ impl History {
         let mut writes = Vec::new();
         let mut history = Vec::new();
         for (index, tag) in ledger.commands() {
-            let (called, ended) = self.commands[&tag];
+            let (invoked_at, completed_at) = self.commands[&tag];
             let call = Call::Put { value: tag };
-            history.push(operation(history.len(), call, called, ended, value));
+            history.push(operation(
+                history.len(),
+                call,
+                invoked_at,
+                completed_at,
+                value,
+            ));
             value = Content(Some(tag));
             writes.push((index, value));
         }
@@ -69,12 +75,12 @@ impl History {
             let found = seen
                 .checked_sub(1)
                 .map_or(Content(None), |last| writes[last].1);
-            let ended = Some(read.ended);
+            let completed_at = Some(read.completed_at);
             history.push(operation(
                 history.len(),
                 Call::Get,
-                read.called,
-                ended,
+                read.invoked_at,
+                completed_at,
                 found,
             ));
         }
@@ -86,16 +92,16 @@ impl History {
 fn operation(
     client: usize,
     call: Call,
-    called: u64,
-    ended: Option<u64>,
+    invoked_at: u64,
+    completed_at: Option<u64>,
     found: Content,
 ) -> Operation {
     Operation {
         client: client as u64,
         key: "the last command".into(),
         call,
-        called,
-        ended,
+        invoked_at,
+        completed_at,
         found: Some(found),
     }
 }

@@ -60,7 +60,7 @@ pub(crate) enum Operation<M: RawStateMachine> {
     Register(Submission, Pending<Session, ProposeError>),
     /// A linearizable read, with its start time and the highest commit index at that time.
     Linearizable {
-        called: u64,
+        invoked_at: u64,
         committed: u64,
         pending: Pending<u64, ReadError>,
     },
@@ -172,9 +172,9 @@ impl<M: Simulated> Clients<M> {
     /// Sends a linearizable read.
     pub(crate) fn read_linearizable(&mut self, replica: &Replica<Probe<M>>) {
         let pending = replica.read(Probe::visible_index);
-        let called = self.history.now;
+        let invoked_at = self.history.now;
         let read = Operation::Linearizable {
-            called,
+            invoked_at,
             committed: self.committed,
             pending,
         };
@@ -314,7 +314,7 @@ impl<M: Simulated> Clients<M> {
                 }
             }
             Operation::Linearizable {
-                called,
+                invoked_at,
                 committed,
                 pending,
             } => {
@@ -328,7 +328,7 @@ impl<M: Simulated> Clients<M> {
                     }
                     self.counts.reads += 1;
                     self.reached.push("linearizable reads");
-                    self.history.record_read(called, applied);
+                    self.history.record_read(invoked_at, applied);
                 }
             }
             Operation::Query(committed, pending) => {
