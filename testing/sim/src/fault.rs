@@ -183,7 +183,9 @@ impl Faults {
 
     /// Picks a random subset of the faults for one run.
     pub(crate) fn random_subset(&self, random: &mut Random) -> Self {
-        let chosen = Fault::ALL.into_iter().filter(|_| random.chance(600));
+        let chosen = Fault::ALL
+            .into_iter()
+            .filter(|_| random.chance_permille(600));
         Self(chosen.filter(|fault| self.allows(*fault)).collect())
     }
 

@@ -264,7 +264,7 @@ impl<O: Fn(Observation<'_>) + Send + Sync + 'static> Host for SimHost<O> {
 
     fn coarse_uptime(&self) -> Duration {
         let state = &mut *self.shared.lock();
-        if state.random.chance(state.jump_permille) {
+        if state.random.chance_permille(state.jump_permille) {
             state.uptime += UPTIME_JUMP;
         }
         state.uptime

@@ -30,7 +30,7 @@ impl Random {
     }
 
     /// Returns `true` with a probability of `permille` / 1000.
-    pub fn chance(&mut self, permille: u64) -> bool {
+    pub fn chance_permille(&mut self, permille: u64) -> bool {
         self.below(1000) < permille
     }
 

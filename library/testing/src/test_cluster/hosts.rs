@@ -189,7 +189,7 @@ impl Hosts {
         }
         self.shared.record(format!("{id} crashes"));
         // The peers detect a crashed process at once, but a power failure only by a timeout.
-        if self.shared.lock().random.chance(500) {
+        if self.shared.lock().random.chance_permille(500) {
             self.shared.report_crash(id);
         }
         for process in processes {

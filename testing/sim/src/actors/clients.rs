@@ -31,7 +31,7 @@ pub(crate) fn send_request(world: &mut World<'_, impl Simulated>) {
         if is_commit_overdue(world) {
             let leader = world.leader().filter(|leader| ids.contains(leader));
             world.request_command(leader.unwrap_or(id));
-        } else if world.random.chance(50) {
+        } else if world.random.chance_permille(50) {
             read_stale(world, id);
         } else {
             world.send_request_to(id);
@@ -41,7 +41,7 @@ pub(crate) fn send_request(world: &mut World<'_, impl Simulated>) {
         .joiners()
         .last()
         .filter(|id| world.submission(*id).is_some())
-        && world.random.chance(100)
+        && world.random.chance_permille(100)
     {
         world.reach("request submitted to a joining replica");
         world.request_command(id);

@@ -30,7 +30,7 @@ pub(crate) fn operate(world: &mut World<'_, impl Simulated>) {
             // Do not reuse the ID if replicas can move. The new replica would be added at the
             // address that was originally assigned to this ID, and another replica may have
             // moved to that address in the meantime.
-            let new = if world.random.chance(500) && !world.faults.allows(Fault::Move) {
+            let new = if world.random.chance_permille(500) && !world.faults.allows(Fault::Move) {
                 return_under_old_id(world, id)
             } else {
                 world.new_replica(is_witness)

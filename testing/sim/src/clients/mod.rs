@@ -29,7 +29,7 @@ const SMALL_SESSION_LIMIT: usize = 3;
 
 /// Picks the cluster's session limit, which is either large or very small.
 pub(crate) fn max_sessions(random: &mut Random) -> usize {
-    if random.chance(500) {
+    if random.chance_permille(500) {
         4_096
     } else {
         random.between(1, SMALL_SESSION_LIMIT as u64) as usize
@@ -146,8 +146,8 @@ impl<M: Simulated> Clients<M> {
     ) {
         let has_sessions = M::RESPONSE_ENCODING.is_some();
         let operation = match random.below(10) {
-            0..=1 if random.chance(500) => return self.read_linearizable(replica),
-            0..=1 if random.chance(300) => {
+            0..=1 if random.chance_permille(500) => return self.read_linearizable(replica),
+            0..=1 if random.chance_permille(300) => {
                 Operation::Query(self.committed, replica.query_leader(QUERY))
             }
             0..=1 => self.read_by_token(replica, random),
@@ -155,13 +155,13 @@ impl<M: Simulated> Clients<M> {
             _ => {
                 let with_short_timeout =
                     submission.with_timeout(Duration::from_millis(random.between(1, 500)));
-                let submission = if random.chance(200) {
+                let submission = if random.chance_permille(200) {
                     with_short_timeout
                 } else {
                     submission
                 };
                 let term = random
-                    .chance(300)
+                    .chance_permille(300)
                     .then(|| submission.term + random.below(2));
                 self.command(replica, random, submission, term, workload)
             }
@@ -249,7 +249,7 @@ impl<M: Simulated> Clients<M> {
         submission: Submission,
         workload: &mut dyn FnMut(&mut Random) -> Vec<u8>,
     ) -> Operation<M> {
-        let abandons_session = random.chance(30);
+        let abandons_session = random.chance_permille(30);
         let session = self.session.as_mut().filter(|_| !abandons_session);
         let Some(session) = session else {
             return Operation::Register(submission, replica.register_session());
@@ -258,7 +258,7 @@ impl<M: Simulated> Clients<M> {
             .acknowledged
             .values()
             .nth_back(random.below(8) as usize);
-        let duplicate = recent.filter(|_| random.chance(100));
+        let duplicate = recent.filter(|_| random.chance_permille(100));
         let request = match (self.retry_queue.pop(), duplicate) {
             (Some(retry), _) => {
                 self.counts.retries += 1;

@@ -22,7 +22,7 @@ pub(super) fn disturb_bootstrap(world: &mut World<'_, impl Simulated>) -> Result
     let mut faults = Vec::new();
     world.environment = original.with_loss();
     world.faults.allowed.0.push(Fault::Loss);
-    if world.random.chance(200) {
+    if world.random.chance_permille(200) {
         restart_founder(world)?;
     }
     for _ in 0..world.random.between(1, 4) {

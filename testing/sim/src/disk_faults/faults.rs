@@ -157,7 +157,7 @@ fn corrupt_file(world: &mut World<'_, impl Simulated>, id: u64) -> bool {
     let volume = world.volume(id);
     volume.is_corrupt = true;
     volume.has_intact_state &= !is_state;
-    if is_joining || world.random.chance(800) {
+    if is_joining || world.random.chance_permille(800) {
         stop_host(world, id);
     }
     true

@@ -45,7 +45,7 @@ pub(super) fn build_cluster(world: &mut World<'_, impl Simulated>) -> Result<boo
         for id in 2..=size {
             let is_witness = id == size && id > 2 && world.settings.witnesses.is_some();
             world.add_replica(id, is_witness);
-            if world.random.chance(500) {
+            if world.random.chance_permille(500) {
                 let setup = &mut world.host(id).setup;
                 setup.mode = Mode::Join;
                 setup.join_at = (1..id).collect();
@@ -93,7 +93,7 @@ fn recover_and_grow(world: &mut World<'_, impl Simulated>) -> Result<(), Violati
 fn add_member(world: &mut World<'_, impl Simulated>, id: u64) -> Result<(), Violation> {
     let voters = world.checks.members().voters().count();
     let end = world.now + BUILD_NANOS;
-    if world.hosts[&id].setup.mode == Mode::Join && world.random.chance(700) {
+    if world.hosts[&id].setup.mode == Mode::Join && world.random.chance_permille(700) {
         world.start(id);
         return await_voters(world, voters + 1);
     }

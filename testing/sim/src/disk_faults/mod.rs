@@ -91,15 +91,15 @@ pub(crate) fn run(
         return check_outcome(world);
     }
     let end = world.now + fault_nanos;
-    if world.disks().layout.tolerates_losing_founder() && world.random.chance(400) {
+    if world.disks().layout.tolerates_losing_founder() && world.random.chance_permille(400) {
         run_duplicate_episode(world)?;
-    } else if world.random.chance(200) {
+    } else if world.random.chance_permille(200) {
         corrupt_all_members(world)?;
     }
     while world.now < end {
         run_episode(world)?;
     }
-    if !world.disks().layout.keeps_quorum && world.random.chance(300) {
+    if !world.disks().layout.keeps_quorum && world.random.chance_permille(300) {
         wipe_most_members(world)?;
     }
     check_outcome(world)
@@ -108,12 +108,12 @@ pub(crate) fn run(
 /// Wipes all members or all but one, which may be down, so that a second cluster may form.
 fn wipe_most_members(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     let mut ids = world.shuffle(world.host_ids());
-    if let Some(id) = ids.pop_if(|_| world.random.chance(700)) {
+    if let Some(id) = ids.pop_if(|_| world.random.chance_permille(700)) {
         // Its state may be the last copy of the data.
         let fault = world
             .random
             .pick(&[DiskFault::LostLog, DiskFault::Unmounted]);
-        if world.random.chance(500) {
+        if world.random.chance_permille(500) {
             apply_disk_fault(world, fault, id);
         } else {
             stop_host(world, id);
@@ -133,17 +133,20 @@ fn run_episode(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     let mut ids = world.shuffle(world.host_ids());
     let count = world.random.pick(&[1, 1, 1, 1, 1, 2, 2, ids.len()]);
     let bystander = ids.split_off(count.min(ids.len())).pop();
-    let bystander = bystander.filter(|_| world.random.chance(400));
+    let bystander = bystander.filter(|_| world.random.chance_permille(400));
     if let Some(id) = bystander {
         disturb(world, id)?;
     }
     // The same fault on several members is the likeliest way to start a second cluster.
-    let common = world.random.chance(300).then(|| generate_disk_fault(world));
+    let common = world
+        .random
+        .chance_permille(300)
+        .then(|| generate_disk_fault(world));
     let mut injected = 0;
     for id in ids {
         let fault = common.unwrap_or_else(|| generate_disk_fault(world));
         injected += usize::from(inject_disk_fault(world, fault, id));
-        if world.random.chance(200) {
+        if world.random.chance_permille(200) {
             interrupt_rejoin(world, id)?;
         }
         let pause = world.random.pick(&[0, 0, 100 * MILLI, 2 * SECOND]);
@@ -160,7 +163,7 @@ fn run_episode(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
         world.end_faults(id);
         world.enqueue(MILLI, SimEvent::Start(id));
     }
-    if world.random.chance(500) {
+    if world.random.chance_permille(500) {
         return_volumes(world);
     }
     Ok(())
@@ -193,7 +196,7 @@ fn disturb(world: &mut World<'_, impl Simulated>, id: u64) -> Result<(), Violati
     world.log_event(format!("{kind:?} at {id}"));
     world.inject_lasting_fault(id, kind);
     world.record_fault();
-    if world.random.chance(500) {
+    if world.random.chance_permille(500) {
         world.reach("disk fault while another member is offline");
         return Ok(());
     }

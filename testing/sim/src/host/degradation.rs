@@ -46,7 +46,7 @@ impl Degradation {
             (Self::Disk(delay), TaskKind::Log) | (Self::StateMachine(delay), TaskKind::Apply) => {
                 delay
             }
-            (Self::ErraticDisk(delay), TaskKind::Log) if random.chance(30) => delay,
+            (Self::ErraticDisk(delay), TaskKind::Log) if random.chance_permille(30) => delay,
             (Self::Throttled(period), _) if now % period >= period / 10 => period - now % period,
             _ => 0,
         }

@@ -16,7 +16,7 @@ pub(super) fn corrupt(world: &mut World<'_, impl Simulated>, id: u64) {
     if let Some(id) = repairing {
         return corrupt_again(world, id);
     }
-    if world.random.chance(300) {
+    if world.random.chance_permille(300) {
         return lose_state(world, id);
     }
     // A repair finds its peers through the member file, which a full disk may have delayed.
@@ -42,7 +42,7 @@ pub(super) fn corrupt(world: &mut World<'_, impl Simulated>, id: u64) {
         world.log_event(format!("{corruption:?} at byte {at} of {file} of {id}"));
         world.checks.record_loss(id);
         world.faults.data_loss = Some(DataLoss::Undetected(id, path));
-        if world.random.chance(500) {
+        if world.random.chance_permille(500) {
             restart_corrupted(world);
         }
     }

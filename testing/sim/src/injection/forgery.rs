@@ -24,12 +24,12 @@ pub(super) fn forge(world: &mut World<'_, impl Simulated>, id: u64) {
     let highest = world
         .random
         .pick(&[forged.term + 3, 1 << 21, 1 << 40, u64::MAX]);
-    if world.random.chance(400) {
+    if world.random.chance_permille(400) {
         forged.body = Body::Removed {
             committed: LogId::new(highest, highest),
             is_replaced: false,
         };
-        if world.random.chance(300) {
+        if world.random.chance_permille(300) {
             forged.to.directory_id = world.random.next();
             world.reach("removal notice for another directory delivered");
         } else {

@@ -14,7 +14,7 @@ pub(super) fn schedule_leader_isolation(world: &mut World<'_, impl Simulated>) {
     let Some(id) = world.leader() else {
         return;
     };
-    if world.random.chance(300) {
+    if world.random.chance_permille(300) {
         world.faults.isolate_leaders_until = world.now + world.random.below(3 * SECOND);
     }
     world.host(id).has_delayed_inbound = true;
@@ -25,7 +25,7 @@ pub(super) fn schedule_leader_isolation(world: &mut World<'_, impl Simulated>) {
 /// Partitions the leader. In half of the cases, the leader first starts a leadership transfer,
 /// which is the fastest way to elect a successor.
 pub(crate) fn isolate_leader(world: &mut World<'_, impl Simulated>, id: u64) {
-    if world.random.chance(500) {
+    if world.random.chance_permille(500) {
         world.transfer_leadership(id);
     }
     let after = world.random.below(5 * MILLI);
@@ -40,7 +40,7 @@ pub(crate) fn request_until(world: &mut World<'_, impl Simulated>, id: u64, unti
     if !world.faults.are_active || world.now > until || !world.claims_leadership(id) {
         return;
     }
-    if world.random.chance(600) {
+    if world.random.chance_permille(600) {
         world.request_read(id);
     } else {
         world.request_command(id)

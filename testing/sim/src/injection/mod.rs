@@ -43,7 +43,7 @@ pub(crate) fn next_fault(world: &mut World<'_, impl Simulated>) {
     }
     // Operators also change the membership while other faults are active.
     let may_change = world.faults.allows(Fault::Members) && !must_wait(world, Fault::Members);
-    if may_change && world.random.chance(200) {
+    if may_change && world.random.chance_permille(200) {
         let ids: Vec<u64> = world.running().collect();
         if !ids.is_empty() {
             let id = world.random.pick(&ids);
@@ -124,7 +124,7 @@ fn begin_fault(world: &mut World<'_, impl Simulated>, fault: Fault, id: u64) {
             world.hosts[&id].disk.fail_reads(Some(one_in));
             world.end_faults_later(id);
             // Restart the replica sometimes, because most reads happen at startup.
-            if world.random.chance(500) {
+            if world.random.chance_permille(500) {
                 world.kill(id);
             }
         }
@@ -160,7 +160,10 @@ fn begin_fault(world: &mut World<'_, impl Simulated>, fault: Fault, id: u64) {
 /// Partitions the cluster into two random sides.
 fn split(world: &mut World<'_, impl Simulated>, id: u64) {
     let ids = world.host_ids();
-    let sides: Vec<bool> = ids.iter().map(|_| world.random.chance(500)).collect();
+    let sides: Vec<bool> = ids
+        .iter()
+        .map(|_| world.random.chance_permille(500))
+        .collect();
     let all = ids.iter().zip(&sides);
     let (_, ours) = all
         .clone()

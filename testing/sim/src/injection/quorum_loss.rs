@@ -63,7 +63,7 @@ pub(crate) fn survivor(world: &World<'_, impl Simulated>) -> Option<u64> {
 fn recover(world: &mut World<'_, impl Simulated>, id: u64) {
     world.hosts[&id].disk.set_free_space(None);
     world.hosts[&id].disk.fail_reads(None);
-    let fails = world.random.chance(500);
+    let fails = world.random.chance_permille(500);
     if fails {
         let after = world.random.below(20);
         world.hosts[&id].disk.fail_after(after, Failure::Power);

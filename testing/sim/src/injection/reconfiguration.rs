@@ -29,18 +29,18 @@ pub(super) fn change_members(world: &mut World<'_, impl Simulated>, id: u64) {
         world.hosts[member].running.is_none() || world.network.cut.contains(&(**member, id))
     };
     if let Some(&unreachable_id) = members.iter().find(is_unreachable)
-        && world.random.chance(50)
+        && world.random.chance_permille(50)
     {
         let claim = Change::Claim(MemberId::new(unreachable_id, world.random.next() | 1));
         return world.propose_change(id, vec![claim], None);
     }
     let mut changes = Vec::new();
-    if members.len() < 6 && world.random.chance(600) {
+    if members.len() < 6 && world.random.chance_permille(600) {
         let is_witness = world.settings.is_next_a_witness();
         let new = world.new_replica(is_witness);
         changes.push(world.addition_of(new));
     }
-    if members.len() > 1 && (changes.is_empty() || world.random.chance(300)) {
+    if members.len() > 1 && (changes.is_empty() || world.random.chance_permille(300)) {
         let old = ReplicaId(world.random.pick(&members));
         match changes.first_mut() {
             Some(Change::Add(new)) => new.replaces = Some(old),
@@ -50,14 +50,14 @@ pub(super) fn change_members(world: &mut World<'_, impl Simulated>, id: u64) {
     // Do not record a wrong address for a member if replicas can also move. If both faults were
     // combined, an offline member might never find the other members again.
     let may_be_wrong = !world.faults.allows(Fault::Move);
-    if may_be_wrong && !members.is_empty() && world.random.chance(200) {
+    if may_be_wrong && !members.is_empty() && world.random.chance_permille(200) {
         let moved = ReplicaId(world.random.pick(&members));
         // The address may collide with that of another replica.
         let address = format!("near {}", address(world.random.pick(&members)));
         changes.push(Change::SetAddress(moved, address));
     }
     changes.extend(role_or_priority_change(world, &members));
-    let expects = world.random.chance(500);
+    let expects = world.random.chance_permille(500);
     let if_version = expects.then(|| version + world.random.below(2));
     world.propose_change(id, changes, if_version);
 }
@@ -67,7 +67,7 @@ fn role_or_priority_change(
     world: &mut World<'_, impl Simulated>,
     members: &[u64],
 ) -> Option<Change> {
-    if members.is_empty() || !world.random.chance(300) {
+    if members.is_empty() || !world.random.chance_permille(300) {
         return None;
     }
     let id = ReplicaId(world.random.pick(members));
@@ -97,7 +97,7 @@ pub(super) fn change_timing(world: &mut World<'_, impl Simulated>, id: u64) {
     timing.heartbeat = timing.heartbeat.min(world.settings.timing.heartbeat);
     // Timing-dependent checks use the longest election timeout.
     world.settings.timing.election = world.settings.timing.election.max(timing.election);
-    if world.random.chance(500) {
+    if world.random.chance_permille(500) {
         // If only one replica's timeouts change, they must remain compatible with those of the
         // other replicas, whether that replica is the leader or a follower.
         timing.heartbeat = Duration::from_millis(20);

@@ -16,7 +16,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let mut candidates = members.clone();
     candidates.retain(|id| world.can_tolerate_loss(*id));
     // Target the leader in half of the runs.
-    if world.random.chance(500) {
+    if world.random.chance_permille(500) {
         candidates.retain(|id| world.claims_leadership(*id));
     }
     if !world.faults.allows(Fault::HungDisk) || candidates.is_empty() {

@@ -38,7 +38,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     };
     // Skip half of the runs, because the final scenarios need clusters that still have their
     // initial members.
-    if world.random.chance(500) {
+    if world.random.chance_permille(500) {
         return Ok(());
     }
     others.retain(|id| *id != leader);

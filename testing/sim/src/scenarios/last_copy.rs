@@ -33,7 +33,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
         return Ok(());
     }
     match world.random.pick(&kinds) {
-        Fault::OlderCopy if world.members().len() == 3 && world.random.chance(500) => {
+        Fault::OlderCopy if world.members().len() == 3 && world.random.chance_permille(500) => {
             let leader = world.leader();
             let (first, others): (Vec<u64>, Vec<u64>) =
                 voters.into_iter().partition(|id| Some(*id) == leader);

@@ -37,7 +37,7 @@ impl Defect {
 /// Sends the leader a join request with one defect, and checks that the sender is not admitted.
 pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation> {
     let is_allowed = world.faults.allows(Fault::Forgery) && world.faults.allows(Fault::Kill);
-    if !is_allowed || world.random.chance(500) {
+    if !is_allowed || world.random.chance_permille(500) {
         return Ok(());
     }
     let Some(leader) = leader_of_full_voters(world)? else {

@@ -66,7 +66,7 @@ fn run_fault_phase(
     if world.settings.leases.is_some() {
         world.reach("lease reads enabled");
     }
-    if world.faults.allows(Fault::SlowLinks) && world.random.chance(150) {
+    if world.faults.allows(Fault::SlowLinks) && world.random.chance_permille(150) {
         slow_network::slow_down_links(world);
     }
     world.start_all();

@@ -27,7 +27,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let lost = world
         .other_member(contact)
         .filter(|id| is_replaceable(world, *id));
-    let (id, coverage_point) = match lost.filter(|_| world.random.chance(600)) {
+    let (id, coverage_point) = match lost.filter(|_| world.random.chance_permille(600)) {
         Some(id) => {
             world.wipe_volume(id);
             (id, "distant replacement promoted during writes")

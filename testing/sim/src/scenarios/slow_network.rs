@@ -27,7 +27,7 @@ pub(super) fn run(world: &mut World<'_, impl Simulated>) -> Result<(), Violation
     let Some(leader) = world.leader() else {
         return Ok(());
     };
-    if can_fail_over && world.random.chance(600) {
+    if can_fail_over && world.random.chance_permille(600) {
         members.retain(|id| *id != leader);
         return fail_over_slowly(world, leader, &members, limits);
     }

@@ -38,7 +38,7 @@ pub(crate) struct Environment {
 
 impl Environment {
     pub(crate) fn generate(random: &mut Random) -> Self {
-        let is_symmetric = random.chance(50);
+        let is_symmetric = random.chance_permille(50);
         let fault_factor = u64::from(!is_symmetric);
         Self {
             is_symmetric,

@@ -41,20 +41,22 @@ impl ClusterSettings {
         } else {
             random.pick(&[0, 0, 0, 1, 10])
         };
-        let stores_commands = store_interval > 0 && random.chance(300);
-        let snapshot_entries = random.chance(500).then(|| random.pick(&SNAPSHOT_ENTRIES));
+        let stores_commands = store_interval > 0 && random.chance_permille(300);
+        let snapshot_entries = random
+            .chance_permille(500)
+            .then(|| random.pick(&SNAPSHOT_ENTRIES));
         let timing = generate_timing(random);
         let drift = generate_drift(random);
         // Use a separate random number generator for witnesses, so that selecting them does not
         // change the random sequence of runs that have no witnesses.
         let mut witnesses = Random::new(seed ^ WITNESSES_SEED);
         Self {
-            witnesses: witnesses.chance(250).then_some(witnesses),
+            witnesses: witnesses.chance_permille(250).then_some(witnesses),
             store_interval,
             stores_commands,
             timing,
             drift,
-            leases: random.chance(300).then(|| leases(drift)),
+            leases: random.chance_permille(300).then(|| leases(drift)),
             snapshot_entries,
         }
     }
@@ -84,7 +86,7 @@ impl ClusterSettings {
     /// Decides randomly whether the next replica is a witness.
     pub(crate) fn is_next_a_witness(&mut self) -> bool {
         let random = self.witnesses.as_mut();
-        random.is_some_and(|random| random.chance(400))
+        random.is_some_and(|random| random.chance_permille(400))
     }
 }
 

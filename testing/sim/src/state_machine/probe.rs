@@ -155,7 +155,7 @@ impl<M: RawStateMachine> Probe<M> {
                 ledger.violate("apply retries", text);
             }
         }
-        if self.random.chance(permille) {
+        if self.random.chance_permille(permille) {
             self.failed = Some((index, tag));
             return Err(TRANSIENT.into());
         }

@@ -24,13 +24,13 @@ impl Layout {
     pub(crate) fn generate(replicas: Option<(u64, u64)>, random: &mut Random) -> Self {
         Self {
             origin: random.pick(&[Origin::Bootstrapped, Origin::Grown, Origin::Recovered]),
-            is_disturbed: random.chance(600),
+            is_disturbed: random.chance_permille(600),
             size: match replicas {
                 None => random.pick(&[2, 3, 3, 3, 3, 4, 5, 5]),
                 Some((low, high)) => random.between(low, high),
             },
-            keeps_quorum: random.chance(600),
-            has_mount_points: random.chance(300),
+            keeps_quorum: random.chance_permille(600),
+            has_mount_points: random.chance_permille(300),
             request_interval_max: random.pick(&[40, 200, 400, 400, 400]) * MILLI,
         }
     }

@@ -25,7 +25,7 @@ impl<M: Simulated> World<'_, M> {
         let caller = self.random.between(1, count);
         for id in 1..=count {
             let members = self.bootstrap.members;
-            let also_calls = self.random.chance(500);
+            let also_calls = self.random.chance_permille(500);
             let setup = &mut self.host(id).setup;
             setup.initializes =
                 members == Members::AlwaysInitialized && (id == caller || also_calls);

@@ -48,14 +48,14 @@ impl<M: Simulated> World<'_, M> {
         }
         self.reach("disk wiped");
         // A sole initial member would bootstrap again unless its member file lists the others.
-        let keeps_file = self.has_current_member_file(id) && self.random.chance(600);
+        let keeps_file = self.has_current_member_file(id) && self.random.chance_permille(600);
         self.wipe_volume(id);
         if keeps_file {
             return;
         }
         self.reach("disk wiped with the member file");
         self.replace_disk(id, SimDisk::default());
-        let is_removed = self.random.chance(400);
+        let is_removed = self.random.chance_permille(400);
         if is_removed || self.initial_members.len() == 1 {
             self.make_idle(id);
         }

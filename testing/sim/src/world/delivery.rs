@@ -43,11 +43,11 @@ impl<M: Simulated> World<'_, M> {
         // The sender cannot detect which direction of a link has failed, so a failure in either
         // direction may cause the peer to be reported as unreachable.
         let is_suspected = is_cut || self.network.cut.contains(&(to, from));
-        if is_suspected && self.random.chance(300) {
+        if is_suspected && self.random.chance_permille(300) {
             let after = self.random.below(50 * MILLI);
             self.enqueue(after, SimEvent::Unreachable { id: from, address });
         }
-        if is_cut || self.random.chance(environment.loss) {
+        if is_cut || self.random.chance_permille(environment.loss) {
             return;
         }
         if let Some(links) = &mut self.slow_links {
@@ -56,14 +56,14 @@ impl<M: Simulated> World<'_, M> {
             }
             return;
         }
-        let is_duplicated = self.random.chance(environment.duplicates);
+        let is_duplicated = self.random.chance_permille(environment.duplicates);
         let deliveries = if is_duplicated { 2 } else { 1 };
         for _ in 0..deliveries {
             let has_delayed_inbound = self
                 .hosts
                 .get(&to)
                 .is_some_and(|host| host.has_delayed_inbound);
-            let late = self.random.chance(environment.late) || has_delayed_inbound;
+            let late = self.random.chance_permille(environment.late) || has_delayed_inbound;
             let max_delay = if late {
                 environment.late_max
             } else {
@@ -104,7 +104,7 @@ impl<M: Simulated> World<'_, M> {
         }
         let is_vote =
             matches!(&message.body, Body::RequestVote(vote) if vote.kind != VoteKind::PreVote);
-        if is_vote && self.faults.allows(Fault::Loss) && self.random.chance(10) {
+        if is_vote && self.faults.allows(Fault::Loss) && self.random.chance_permille(10) {
             let after = self.random.below(10 * MILLI);
             self.enqueue(after, SimEvent::Repeat(to, message.clone().into()));
         }

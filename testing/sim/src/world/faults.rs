@@ -62,7 +62,7 @@ impl<M: Simulated> World<'_, M> {
 
     /// In half of the cases, notifies the other replicas of a crash, as a transport would.
     fn report_crash(&mut self, peer: u64) {
-        if self.random.chance(500) {
+        if self.random.chance_permille(500) {
             return;
         }
         let running: Vec<u64> = self.running().collect();

@@ -36,15 +36,15 @@ impl<M: Simulated> World<'_, M> {
             initializes: false,
             join_at: Vec::new(),
             is_witness,
-            is_self_healing: self.disks.is_some() || random.chance(667),
+            is_self_healing: self.disks.is_some() || random.chance_permille(667),
             config,
             segment_bytes: random.pick(&[4 << 10, 16 << 10, 64 << 10]),
             tail_bytes: random.pick(&[0, 1 << 10, 1 << 20]),
             chunk_bytes: random.between(16, 2_000) as usize,
             store_interval: self.settings.store_interval,
-            stages: self.disks.is_some() && random.chance(500),
+            stages: self.disks.is_some() && random.chance_permille(500),
             stores_commands: self.settings.stores_commands,
-            has_slow_machine: random.chance(500),
+            has_slow_machine: random.chance_permille(500),
             chunk_delay_max: random.pick(&[MILLI, 10 * MILLI, 100 * MILLI]),
         };
         let host = Host {

@@ -56,7 +56,7 @@ impl<M: Simulated> World<'_, M> {
                     world.application.workload,
                 )
             });
-        } else if self.serves_clients(id) && self.random.chance(100) {
+        } else if self.serves_clients(id) && self.random.chance_permille(100) {
             // A witness serves only leader queries.
             let query = self.with_process(
                 id,
@@ -111,7 +111,7 @@ impl<M: Simulated> World<'_, M> {
         if let Some(version) = if_version {
             change = change.if_version(version);
         }
-        if self.random.chance(300) {
+        if self.random.chance_permille(300) {
             change = change.no_wait_for_promotion();
         }
         let pending = self.with_process(
@@ -142,7 +142,7 @@ impl<M: Simulated> World<'_, M> {
         let leader = Some(id).filter(|id| self.claims_leadership(*id) && latest == Some(id));
         let mut others: Vec<u64> = self.members();
         others.retain(|other| *other != id);
-        let is_named = !others.is_empty() && self.random.chance(500);
+        let is_named = !others.is_empty() && self.random.chance_permille(500);
         let to = is_named.then(|| ReplicaId(self.random.pick(&others)));
         self.request_transfer(id, to, leader);
     }

@@ -36,7 +36,7 @@ impl<M: Simulated> World<'_, M> {
             self.enqueue(delay, run(task));
         }
         self.schedule_timer(id);
-        if self.random.chance(20) {
+        if self.random.chance_permille(20) {
             self.check_wakeups(id);
         }
     }

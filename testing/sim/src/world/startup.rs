@@ -145,9 +145,9 @@ impl<M: Simulated> World<'_, M> {
             .print_detail(now, format_args!("{id} waits: {reason}"));
         self.host(id).last_error = reason;
         let allows = |fault| self.faults.may_inject(fault);
-        if is_repairing && allows(Fault::Wipe) && self.random.chance(20) {
+        if is_repairing && allows(Fault::Wipe) && self.random.chance_permille(20) {
             self.wipe(id);
-        } else if allows(Fault::Kill) && self.random.chance(10) {
+        } else if allows(Fault::Kill) && self.random.chance_permille(10) {
             self.reach(if is_repairing {
                 "replica stopped during a repair"
             } else {
@@ -198,7 +198,7 @@ impl<M: Simulated> World<'_, M> {
         } else {
             100
         };
-        if is_allowed && self.random.chance(permille) {
+        if is_allowed && self.random.chance_permille(permille) {
             let after = self.random.below(25);
             self.hosts[&id].disk.fail_after(after, Failure::Power);
         }

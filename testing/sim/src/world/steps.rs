@@ -28,7 +28,9 @@ impl<M: Simulated> World<'_, M> {
         let cluster = raft.config().cluster;
         let previous = mem::replace(&mut self.member(id).raft, raft);
         // The core must tolerate delayed reports of the applied index.
-        if previous.last_applied() < self.member(id).raft.last_applied() && self.random.chance(20) {
+        if previous.last_applied() < self.member(id).raft.last_applied()
+            && self.random.chance_permille(20)
+        {
             self.member(id)
                 .injector
                 .input(Input::Applied(previous.last_applied()));

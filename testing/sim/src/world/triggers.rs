@@ -36,7 +36,7 @@ impl<M: Simulated> World<'_, M> {
         let starts_round = round > host.read_round;
         host.read_round = host.read_round.max(round);
         let may_pause = self.faults.may_inject(Fault::Pause);
-        if !starts_round || !may_pause || !self.random.chance(10) {
+        if !starts_round || !may_pause || !self.random.chance_permille(10) {
             return;
         }
         self.log_event(format!("{id} is paused during a read confirmation round"));
@@ -116,7 +116,7 @@ impl<M: Simulated> World<'_, M> {
 fn side_of(leader: u64, members: &Membership, random: &mut Random) -> BTreeSet<u64> {
     let votes = |member: &Member| member.role == Some(Role::Voter);
     let will_vote = |member: &Member| member.next_role == Some(Role::Voter);
-    let is_old_half = random.chance(500);
+    let is_old_half = random.chance_permille(500);
     let is_on_side = |member: &&Member| {
         if is_old_half {
             votes(member)

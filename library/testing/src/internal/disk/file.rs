@@ -40,7 +40,7 @@ impl File {
     pub(super) fn tear(&mut self, random: &mut Random) {
         let length = random.pick(&[self.durable.len(), self.bytes.len()]);
         for sector in mem::take(&mut self.dirty) {
-            if random.chance(500) {
+            if random.chance_permille(500) {
                 self.write_back(sector);
             }
         }

@@ -249,7 +249,7 @@ impl SimDisk {
     pub fn cut_power(&self, random: &mut Random) {
         let mut state = self.state();
         let state = &mut *state;
-        if random.chance(500) {
+        if random.chance_permille(500) {
             state.live = state.durable.clone();
         }
         state.durable = state.live.clone();
