@@ -23,7 +23,7 @@ impl Checks {
     }
 
     fn has_successor(&self, members: &Membership, is_healthy: impl Fn(MemberId) -> bool) -> bool {
-        let last = self.committed.newest();
+        let last = self.committed.last_position();
         let healthy = || {
             self.replicas
                 .values()

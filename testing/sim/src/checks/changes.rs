@@ -94,7 +94,7 @@ impl Changes {
     ) -> Result<(), Violation> {
         // Skip an imported or restored snapshot, whose membership has no directory ids yet.
         if let Some(base) = &write.base
-            && base.position.index > committed.initial
+            && base.position.index > committed.initial_index
         {
             self.check_base(step, base)?;
         }

@@ -9,30 +9,42 @@ use littleraft_core::ReplicaId;
 use super::Step;
 use crate::report::{Violation, ensure};
 
+#[derive(Clone, Copy, Debug)]
+struct CommittedEntry {
+    term: u64,
+    /// The lowest term in which a replica saw the entry as committed.
+    commit_term: u64,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Committed {
-    /// For each index, the entry's term and the lowest term in which a replica saw it as committed.
-    entries: Vec<(u64, u64)>,
+    /// The committed entries, starting at index 1.
+    entries: Vec<CommittedEntry>,
     /// The last checked commit index for each replica and incarnation.
     seen: BTreeMap<(ReplicaId, u64), u64>,
     /// The last index of an imported or restored initial state, or zero.
-    pub(super) initial: u64,
+    pub(super) initial_index: u64,
 }
 
 impl Committed {
-    /// Records the end of the founder's log, which counts as committed without any majority.
+    /// Records the log of the bootstrapping replica, which counts as committed without a majority.
     pub(super) fn set_initial(&mut self, last: LogId) {
-        self.entries = vec![(last.term, 0); last.index as usize];
-        self.initial = last.index;
+        let entry = CommittedEntry {
+            term: last.term,
+            commit_term: 0,
+        };
+        self.entries = vec![entry; last.index as usize];
+        self.initial_index = last.index;
     }
 
-    pub(super) fn last(&self) -> u64 {
+    pub(super) fn last_index(&self) -> u64 {
         self.entries.len() as u64
     }
 
-    pub(super) fn newest(&self) -> LogId {
-        let newest = self.entries.last();
-        newest.map_or_else(LogId::default, |(term, _)| LogId::new(self.last(), *term))
+    pub(super) fn last_position(&self) -> LogId {
+        self.entries.last().map_or_else(LogId::default, |entry| {
+            LogId::new(self.last_index(), entry.term)
+        })
     }
 
     /// Returns whether this position is committed. The position before the first entry always
@@ -43,15 +55,15 @@ impl Committed {
         };
         self.entries
             .get(offset as usize)
-            .is_some_and(|(term, _)| *term == position.term)
+            .is_some_and(|entry| entry.term == position.term)
     }
 
     /// Returns whether an earlier entry of the same term is committed.
     pub(super) fn has_earlier_in_term(&self, position: LogId) -> bool {
         let before = self.entries.len().min(position.index as usize - 1);
         let entries = &self.entries[..before];
-        let later = entries.partition_point(|(term, _)| *term <= position.term);
-        later > 0 && entries[later - 1].0 == position.term
+        let later = entries.partition_point(|entry| entry.term <= position.term);
+        later > 0 && entries[later - 1].term == position.term
     }
 
     /// Checks leader completeness: a new leader has all entries that were committed in earlier
@@ -59,10 +71,12 @@ impl Committed {
     pub(super) fn check_leader_completeness(&self, step: &Step<'_>) -> Result<(), Violation> {
         let raft = step.raft;
         let base = raft.base().index;
-        ensure(self.initial == 0 || base > 0, "leader completeness", || {
-            format!("{} is leader without the initial state", step.id)
-        })?;
-        for (index, &(term, commit_term)) in (1..).zip(&self.entries) {
+        ensure(
+            self.initial_index == 0 || base > 0,
+            "leader completeness",
+            || format!("{} is leader without the initial state", step.id),
+        )?;
+        for (index, &CommittedEntry { term, commit_term }) in (1..).zip(&self.entries) {
             let has_entry = index < base || raft.term_at(index) == Some(term);
             ensure(
                 has_entry || commit_term >= raft.term(),
@@ -103,9 +117,10 @@ impl Committed {
         for index in from.max(1)..=raft.commit_index() {
             let term = raft.term_at(index);
             let known = self.entries.get_mut(index as usize - 1);
-            if let Some((committed, commit_term)) = known {
-                *commit_term = raft.term().min(*commit_term);
-                ensure(term == Some(*committed), "committed", || {
+            if let Some(known) = known {
+                known.commit_term = raft.term().min(known.commit_term);
+                let committed = known.term;
+                ensure(term == Some(committed), "committed", || {
                     format!("{id} has {term:?} at {index}, but {committed} is committed there")
                 })?;
             } else {
@@ -113,7 +128,10 @@ impl Committed {
                     format!("{id} committed {index}, but no replica committed the preceding entry")
                 })?;
                 let term = term.expect("committed entry should be in the log");
-                self.entries.push((term, raft.term()));
+                self.entries.push(CommittedEntry {
+                    term,
+                    commit_term: raft.term(),
+                });
                 new.push(LogId::new(index, term));
             }
         }

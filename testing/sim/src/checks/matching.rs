@@ -13,11 +13,17 @@ use super::Step;
 use super::image::LogImage;
 use crate::report::{Violation, ensure};
 
+/// The properties that must be equal for all entries at the same position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct WrittenEntry {
+    fingerprint: u64,
+    previous_term: u64,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Matching {
-    /// For each position that was ever written, a hash of the entry and the term of the preceding
-    /// entry.
-    entries: BTreeMap<LogId, (u64, u64)>,
+    /// The entry at each position that was ever written.
+    entries: BTreeMap<LogId, WrittenEntry>,
     /// The timestamp of each entry.
     times: BTreeMap<LogId, u64>,
     /// A scratch buffer.
@@ -48,7 +54,10 @@ impl Matching {
         };
         self.check_times(step, LogId::new(previous_index, previous_term), write)?;
         for entry in write.entries.iter() {
-            let seen = (self.fingerprint(entry), previous_term);
+            let seen = WrittenEntry {
+                fingerprint: self.fingerprint(entry),
+                previous_term,
+            };
             let known = *self.entries.entry(entry.position).or_insert(seen);
             ensure(known == seen, "log matching", || {
                 let position = entry.position;

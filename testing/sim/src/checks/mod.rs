@@ -181,7 +181,7 @@ impl Checks {
 
     /// Returns the highest index that any replica has committed.
     pub(crate) fn committed(&self) -> u64 {
-        self.committed.last()
+        self.committed.last_index()
     }
 
     /// Records the delivery of a message.
@@ -214,7 +214,7 @@ impl Checks {
         // A single step can commit entries and then change the membership, so an entry may have
         // been committed under either the previous membership or a new membership.
         let mut members = Vec::new();
-        if step.raft.commit_index() > self.committed.last() {
+        if step.raft.commit_index() > self.committed.last_index() {
             members.push(replica.logical.membership().clone());
         }
         self.coverage_points.record_write(step, replica);

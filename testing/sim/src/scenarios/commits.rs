@@ -112,8 +112,8 @@ pub(super) fn commit_while_partitioned(
     for _ in 0..3 {
         commit_through(world, &[leader])?;
     }
-    let (now, committed) = term_and_committed(world, last);
-    Ok((now == term && committed >= before + 3).then_some(committed))
+    let (later_term, committed) = term_and_committed(world, last);
+    Ok((later_term == term && committed >= before + 3).then_some(committed))
 }
 
 fn term_and_committed(world: &World<'_, impl Simulated>, id: u64) -> (u64, u64) {
