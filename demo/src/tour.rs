@@ -30,7 +30,7 @@ async fn elect(cluster: &Cluster) -> Result<(), DemoError> {
     for id in INITIAL_MEMBERS {
         catch_up(cluster, id).await?;
     }
-    let (leader, term) = leader(cluster).await?;
+    let (leader, term) = wait_for_leader(cluster).await?;
     println!("   Replica {leader} has the votes of a majority, and leads term {term}.");
     println!("   A replica votes once per term, so a term never has two leaders.");
     Ok(())
@@ -48,7 +48,7 @@ async fn write(cluster: &Arc<Cluster>) -> Result<Workload, DemoError> {
 
 async fn kill_leader(cluster: &Cluster, workload: &Workload) -> Result<u64, DemoError> {
     println!("\n3. Kill the leader");
-    let (killed, _) = leader(cluster).await?;
+    let (killed, _) = wait_for_leader(cluster).await?;
     let started_at = Instant::now();
     cluster.kill(killed);
     let write = async || {
@@ -57,7 +57,7 @@ async fn kill_leader(cluster: &Cluster, workload: &Workload) -> Result<u64, Demo
     };
     until(cluster, "a write after the failover", write).await?;
     let failover = started_at.elapsed();
-    let (leader, term) = leader(cluster).await?;
+    let (leader, term) = wait_for_leader(cluster).await?;
     println!("   Replica {killed} was killed (SIGKILL), and replica {leader} leads term {term}.");
     println!("   The next write was acknowledged {failover:.0?} after the kill.");
     let writes = wait_for_writes(cluster, workload).await?;
@@ -75,7 +75,7 @@ async fn restart(cluster: &Cluster, id: u64) -> Result<(), DemoError> {
 
 async fn wipe_disk(cluster: &Cluster, workload: &Workload) -> Result<(), DemoError> {
     println!("\n5. Wipe a disk");
-    let (leader, _) = leader(cluster).await?;
+    let (leader, _) = wait_for_leader(cluster).await?;
     let id = leader % 3 + 1;
     cluster.kill(id);
     cluster.wipe(id)?;
@@ -102,7 +102,7 @@ async fn verify(cluster: &Cluster, ledger: &Ledger) -> Result<(), DemoError> {
 }
 
 /// Waits for a running replica that considers itself the leader, and returns its ID and its term.
-async fn leader(cluster: &Cluster) -> Result<(u64, u64), DemoError> {
+async fn wait_for_leader(cluster: &Cluster) -> Result<(u64, u64), DemoError> {
     until(cluster, "a leader", async || {
         let id = cluster.next_healthy().ok()?;
         let status = cluster.client.status(id).await.ok()?;

@@ -52,12 +52,12 @@ test('a new user writes a key, kills the leader and sees the failover explained'
   await page.goto(await startDemo(t));
   const heading = text => page.getByRole('heading', { name: text }).first().waitFor();
   const button = name => page.getByRole('button', { name, exact: true });
-  const answers = page.getByRole('log', { name: 'Responses' });
+  const responses = page.getByRole('log', { name: 'Responses' });
   await heading('Healthy:');
 
   const before = await logs(page);
   await button('Put').click();
-  await answers.getByText('OK, log index').waitFor();
+  await responses.getByText('OK, log index').waitFor();
   await page.waitForFunction(before => {
     const logs = [...document.querySelectorAll('td.log .hidden')].map(each => each.textContent);
     return logs.length === 3 && new Set(logs).size === 1 && logs[0] !== before;
@@ -72,12 +72,12 @@ test('a new user writes a key, kills the leader and sees the failover explained'
   await why.getByText('started an election: ').first().waitFor();
   await paint(page);
   await button('Get').click();
-  await answers.getByText('greeting = hello').waitFor();
+  await responses.getByText('greeting = hello').waitFor();
 
   await button(`Start ${leader}`).click();
   await heading('Healthy:');
   await page.waitForFunction(() => new Set([...document.querySelectorAll('td.log .hidden')].map(each => each.textContent)).size === 1);
   await button('Get').click();
-  await answers.getByText('greeting = hello').nth(1).waitFor();
+  await responses.getByText('greeting = hello').nth(1).waitFor();
   assert.deepEqual(errors, []);
 });

@@ -459,19 +459,19 @@ impl World {
             "all" => self.hosts.keys().copied().collect(),
             id => vec![number(id)],
         };
-        self.pass(nanos, &ids, |_| {});
+        self.advance_clocks(nanos, &ids, |_| {});
     }
 
     fn run(&mut self, time: Duration) {
         let ids: Vec<u64> = self.hosts.keys().copied().collect();
         self.with_verbosity(Verbosity::Decisions, |world| {
             world.settle();
-            world.pass(time.as_nanos() as u64, &ids, Self::settle);
+            world.advance_clocks(time.as_nanos() as u64, &ids, Self::settle);
         });
     }
 
     /// Advances the clocks of `ids` in lockstep, waking each replica at its deadlines.
-    fn pass(&mut self, nanos: u64, ids: &[u64], after: impl Fn(&mut Self)) {
+    fn advance_clocks(&mut self, nanos: u64, ids: &[u64], after: impl Fn(&mut Self)) {
         let mut remaining = nanos;
         loop {
             let until = |id: &u64| {

@@ -8,7 +8,7 @@ pub struct Coverage {
 
 impl Coverage {
     /// Creates a counter for each name, starting at zero.
-    pub(crate) fn of(names: impl IntoIterator<Item = &'static str>) -> Self {
+    pub(crate) fn with_points(names: impl IntoIterator<Item = &'static str>) -> Self {
         Self {
             counts: names.into_iter().map(|name| (name, 0)).collect(),
         }

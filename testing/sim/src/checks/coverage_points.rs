@@ -12,7 +12,7 @@ use littleraft_core::message::{AppendOutcome, Body, VoteKind};
 use super::image::LogImage;
 use super::{ReplicaModel, Step};
 
-/// All coverage points counted in this module.
+/// All Raft coverage points.
 pub(crate) const RAFT_POINTS: &[&str] = &[
     "term change during sync",
     "log tail overwritten",
@@ -38,7 +38,7 @@ pub(crate) const RAFT_POINTS: &[&str] = &[
 
 /// The last known state of a replica.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Seen {
+pub(super) struct LastState {
     /// The term at startup.
     started_in: u64,
     term: u64,
@@ -48,7 +48,7 @@ pub(super) struct Seen {
 
 #[derive(Debug, Default)]
 pub(super) struct CoveragePoints {
-    seen: BTreeMap<ReplicaId, Seen>,
+    last_states: BTreeMap<ReplicaId, LastState>,
     /// The first candidate of each term.
     candidates: BTreeMap<u64, ReplicaId>,
     /// The coverage points reached since the last call of
@@ -68,21 +68,21 @@ impl CoveragePoints {
     pub(super) fn record_start(&mut self, id: ReplicaId, logical: &LogImage, log: &LogImage) {
         let lost = logical.last() > log.last();
         self.reach_if(lost, "unsynced writes lost in a crash");
-        let seen = self.seen.entry(id).or_default();
-        let was_leader = seen.state == Some(State::Leader) && seen.is_joint;
-        *seen = Seen {
+        let last = self.last_states.entry(id).or_default();
+        let was_joint_leader = last.state == Some(State::Leader) && last.is_joint;
+        *last = LastState {
             started_in: log.hard_state.current_term,
             term: log.hard_state.current_term,
-            ..Seen::default()
+            ..LastState::default()
         };
-        self.reach_if(was_leader, "leader lost during joint membership");
+        self.reach_if(was_joint_leader, "leader lost during joint membership");
     }
 
     pub(super) fn record_message(&mut self, message: &Message) {
         let term = self
-            .seen
+            .last_states
             .get(&message.to.replica)
-            .map_or(0, |seen| seen.term);
+            .map_or(0, |last| last.term);
         self.reach_if(message.term < term, "message with a stale term received");
     }
 
@@ -139,7 +139,7 @@ impl CoveragePoints {
     pub(super) fn record_step(&mut self, step: &Step<'_>) {
         let id = step.id;
         let raft = step.raft;
-        let before = self.seen.get(&id).copied().unwrap_or_default();
+        let before = self.last_states.get(&id).copied().unwrap_or_default();
         for message in step.sends {
             match &message.body {
                 Body::TimeoutNow => self.reached.push("TimeoutNow sent"),
@@ -174,9 +174,9 @@ impl CoveragePoints {
             self.reach_if(first != id, "two candidates in one term");
         }
         let is_joint = raft.membership().is_joint();
-        self.seen.insert(
+        self.last_states.insert(
             id,
-            Seen {
+            LastState {
                 term,
                 state: Some(state),
                 is_joint,

@@ -189,12 +189,12 @@ impl Durable {
 
     /// Records the start of an append, any part of which may survive a crash.
     pub(crate) fn begin_append(&self, writes: &[&Write]) {
-        self.expected().begin(writes);
+        self.expected().begin_append(writes);
     }
 
     /// Records a successful append, which must be durable.
     pub(crate) fn finish_append(&self, writes: &[&Write]) {
-        self.expected().end();
+        self.expected().finish_append();
         let mut log = self.log();
         writes.iter().for_each(|write| log.apply(write));
     }

@@ -29,7 +29,7 @@ pub(super) struct ExpectedContent {
 }
 
 impl ExpectedContent {
-    pub(super) fn begin(&mut self, writes: &[&Write]) {
+    pub(super) fn begin_append(&mut self, writes: &[&Write]) {
         self.unfinished = writes.iter().copied().cloned().collect();
         for base in writes.iter().filter_map(|write| write.base.as_deref()) {
             self.bases.insert(base.position, base.clone());
@@ -39,7 +39,7 @@ impl ExpectedContent {
         self.entries.extend(entries);
     }
 
-    pub(super) fn end(&mut self) {
+    pub(super) fn finish_append(&mut self) {
         self.unfinished.clear();
     }
 

@@ -332,8 +332,8 @@ impl<M: Simulated> Clients<M> {
                 }
             }
             Operation::Query(committed, pending) => {
-                let answer = pending.wait().ok();
-                if let Some(index) = answer.and_then(|bytes| u64::from_bytes(bytes).ok()) {
+                let response = pending.wait().ok();
+                if let Some(index) = response.and_then(|bytes| u64::from_bytes(bytes).ok()) {
                     if index < committed {
                         let text = format!(
                             "a query was answered at index {index}, but {committed} was committed \

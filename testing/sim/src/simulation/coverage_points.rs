@@ -117,11 +117,11 @@ const STARTUP_POINTS: &[&str] = &[
 pub(super) fn coverage(reached: &BTreeMap<&'static str, u64>, has_disk_faults: bool) -> Coverage {
     let mut coverage = if has_disk_faults {
         let faults = DiskFault::ALL.into_iter().map(DiskFault::name);
-        Coverage::of(faults.chain([disk_faults::COVERAGE_POINTS, STARTUP_POINTS].concat()))
+        Coverage::with_points(faults.chain([disk_faults::COVERAGE_POINTS, STARTUP_POINTS].concat()))
     } else {
         let faults = Fault::ALL.into_iter().map(Fault::name);
         let corruptions = Corruption::ALL.into_iter().map(Corruption::name);
-        Coverage::of(
+        Coverage::with_points(
             faults
                 .chain(corruptions)
                 .chain([COVERAGE_POINTS, STARTUP_POINTS, RAFT_POINTS].concat()),
