@@ -14,6 +14,9 @@ use crate::host::process::Phase;
 use crate::host::recorder::Outbox;
 use crate::state_machine::Simulated;
 
+/// The recipient of a message whose sender has only an address, such as a join request.
+const UNKNOWN_REPLICA: u64 = 0;
+
 impl<M: Simulated> World<'_, M> {
     pub(super) fn send_from(&mut self, id: u64, outbox: Outbox) {
         for (message, address) in outbox.messages.into_iter().zip(outbox.addresses) {
@@ -24,10 +27,11 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Returns the host that receives a message. Unless replicas can move, every address of a
-    /// replica is an alias for its host, so that wrong ones can be recorded freely.
+    /// replica is an alias for its host, so that tests can put incorrect addresses in the
+    /// membership.
     fn recipient(&self, address: &str, message: &Message) -> Option<u64> {
         let named = message.to.replica.0;
-        if named != 0 && !self.can_move() {
+        if named != UNKNOWN_REPLICA && !self.can_move() {
             return Some(named);
         }
         self.addresses.host_at(address)
@@ -83,25 +87,10 @@ impl<M: Simulated> World<'_, M> {
 
     pub(crate) fn arrive(&mut self, to: u64, message: &Message) {
         let message = self.round_trip(message);
-        let Some(host) = self.hosts.get_mut(&to) else {
+        if !self.hosts.contains_key(&to) {
             return;
-        };
-        match (&host.running, &message.body) {
-            (Some(running), Body::Pong(ping, _)) => {
-                let sender = running.membership().member(message.from.replica);
-                if sender.is_some_and(|member| member.address != ping.target) {
-                    self.reach("replica discovered at an unrecorded address");
-                }
-            }
-            (None, _) | (_, Body::Ping(_) | Body::Join(_) | Body::JoinReply(_)) => {}
-            _ if message.to.replica.0 != to => {}
-            _ => {
-                host.received_at = self.now;
-                if message.cluster == self.cluster {
-                    self.checks.record_message(self.now, &message);
-                }
-            }
         }
+        self.record_arrival(to, &message);
         let is_vote =
             matches!(&message.body, Body::RequestVote(vote) if vote.kind != VoteKind::PreVote);
         if is_vote && self.faults.allows(Fault::Loss) && self.random.chance_permille(10) {
@@ -111,6 +100,33 @@ impl<M: Simulated> World<'_, M> {
         self.deliver(to, message);
     }
 
+    /// Reports a message that a running member receives to the checks.
+    fn record_arrival(&mut self, to: u64, message: &Message) {
+        let Some(running) = &self.hosts[&to].running else {
+            return;
+        };
+        if let Body::Pong(ping, _) = &message.body {
+            let sender = running.membership().member(message.from.replica);
+            if sender.is_some_and(|member| member.address != ping.target) {
+                self.reach("replica discovered at an unrecorded address");
+            }
+            return;
+        }
+        // Pings and the join protocol are handled outside the Raft core, and the core ignores a
+        // message for another replica.
+        let bypasses_core = matches!(
+            message.body,
+            Body::Ping(_) | Body::Join(_) | Body::JoinReply(_)
+        );
+        if bypasses_core || message.to.replica.0 != to {
+            return;
+        }
+        self.host(to).received_at = self.now;
+        if message.cluster == self.cluster {
+            self.checks.record_message(self.now, message);
+        }
+    }
+
     /// Encodes and decodes a message, as the real transport does.
     fn round_trip(&mut self, message: &Message) -> Message {
         let bytes = message.to_bytes();
@@ -118,7 +134,7 @@ impl<M: Simulated> World<'_, M> {
         Message::from_bytes(bytes).expect("encoded message should decode")
     }
 
-    /// Delivers a duplicate of a vote request to a voter that has just restarted.
+    /// Kills and restarts a voter, and then delivers a duplicate of a vote request to it.
     pub(crate) fn repeat_after_restart(&mut self, to: u64, message: &Message) {
         if self.faults.may_inject(Fault::Kill) && self.hosts[&to].running.is_some() {
             self.log_event(format!("{to} is killed during an election"));
