@@ -169,6 +169,7 @@ fn echo(listener: TcpListener) {
     let (mut stream, _) = listener.accept().expect("previous probe should connect");
     stream.set_nodelay(true).expect("failed to set TCP_NODELAY");
     let mut bytes = [0; TRIP_BYTES];
+    // Echo each message until the previous probe disconnects.
     while stream.read_exact(&mut bytes).is_ok() && stream.write_all(&bytes).is_ok() {}
 }
 

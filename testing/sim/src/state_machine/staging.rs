@@ -25,7 +25,8 @@ impl Stager for SimStager {
 }
 
 impl SimStager {
-    /// Reads the staged snapshot whose name is in `placeholder`.
+    /// Reads the staged snapshot whose name is in `placeholder`. A corrupt file is reported as
+    /// `NotFound`, which is the error that the library expects for an unusable staged snapshot.
     pub(crate) fn load(&self, placeholder: &mut dyn Read) -> io::Result<Vec<u8>> {
         let name = io::read_to_string(placeholder)?;
         let bytes = self.0.read_file(&path(&name), usize::MAX)?;
