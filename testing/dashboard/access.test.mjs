@@ -12,7 +12,7 @@ after(() => browser.close());
 for (const colorScheme of ['light', 'dark']) {
   for (const server of [{ mode: 'demo' }, { mode: 'demo', down: [0, 1] }, { mode: 'watch', size: 5, down: [2] }]) {
     test(`axe finds nothing serious: ${colorScheme}, ${JSON.stringify(server)}`, () => withPage(browser, server, { colorScheme }, async page => {
-      if (server.mode === 'watch') await page.locator('.long button').nth(3).click();
+      if (server.mode === 'watch') await page.getByRole('button', { name: 'cara votes for ben' }).first().click();
       await checkAccessibility(page);
     }));
   }
@@ -31,10 +31,14 @@ test('a replica can be killed and started with the keyboard', () => withPage(bro
 test('events can be navigated with the arrow keys', () => withPage(browser, {}, {}, async page => {
   await tabTo(page, /has all entries of the leader/);
   await page.keyboard.press('End');
-  const last = page.locator('.long li[aria-posinset="56"] button:focus');
-  await last.waitFor();
+  const count = await page.locator('.long li').first().getAttribute('aria-setsize');
+  await page.locator(`.long li[aria-posinset="${count}"] button:focus`).waitFor();
   await page.keyboard.press('Enter');
   await page.getByText('Viewing history').waitFor();
+}));
+
+test('timers are shown by default', () => withPage(browser, {}, { reducedMotion: 'no-preference' }, async page => {
+  await page.locator('.timer').first().waitFor({ state: 'attached' });
 }));
 
 test('timers are hidden with reduced motion', () => withPage(browser, {}, { reducedMotion: 'reduce' }, async page => {
