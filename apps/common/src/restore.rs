@@ -103,7 +103,8 @@ impl RestoreOptions {
             return Ok(M::restore_backup(&self.backup_args::<M>()?)?);
         }
         let member = self.member::<M>()?;
-        let create_dir = |dir: &Path| create(dir, member, |parent| self.replay::<M>(parent));
+        let create_dir =
+            |dir: &Path| create_data_dir(dir, member, |parent| self.replay::<M>(parent));
         let (point_in_time, timeline) = match &self.data_dir {
             Some(data_dir) => {
                 Staging::new(data_dir).restore(self.mode.access.dry_run, create_dir)?
@@ -188,7 +189,7 @@ impl RestoreOptions {
 
 /// Creates the data directory `dir` from the state that `replay` builds in a temporary directory.
 /// Returns the restored point in time and the new timeline.
-fn create<M: Restorable>(
+fn create_data_dir<M: Restorable>(
     dir: &Path,
     member: Restoration,
     replay: impl FnOnce(&Path) -> Result<ReplayedState<M>, Box<dyn Error>>,

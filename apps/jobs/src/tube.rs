@@ -11,11 +11,11 @@ const URGENT: u32 = 1024;
 /// The jobs of a tube, indexed by state, and its counters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tube {
-    /// The ready jobs, ordered by priority and then by age.
+    /// The priority and ID of each ready job. IDs increase, so older jobs come first.
     pub ready: OrdSet<(u32, u64)>,
-    /// The delayed jobs, ordered by the time at which they become ready.
+    /// The time at which each delayed job becomes ready, and its ID.
     pub delayed: OrdSet<(Time, u64)>,
-    /// The buried jobs, in the order in which they were buried.
+    /// The sequence number with which each job was buried, and its ID.
     pub buried: OrdSet<(u64, u64)>,
     /// The number of urgent ready jobs.
     pub urgent: u64,
@@ -54,7 +54,7 @@ impl Tube {
         }
     }
 
-    /// Returns the next job that a client can reserve.
+    /// Returns the priority and ID of the next job that a client can reserve.
     pub fn next(&self) -> Option<(u32, u64)> {
         let next = self.ready.get_min().copied();
         next.filter(|_| self.pause.is_none())

@@ -18,7 +18,7 @@ async fn push_chunk(client: &Client) {
 
 /// Sets the date of a replica that started without lines, and lets it report that date. Returns the
 /// number of stored lines.
-async fn report(client: &Client, offset: u64) -> u64 {
+async fn report_date(client: &Client, offset: u64) -> u64 {
     client.clock_offset.store(offset, Ordering::Relaxed);
     let service = &client.service;
     eventually_async(async || service.report_date(&mut Some((0, None))).await).await;
@@ -51,12 +51,12 @@ async fn lines_are_deleted_only_by_the_date_of_a_majority() {
     push_chunk(&clients[0]).await;
     // Each host in turn has a wrong date, which is then corrected.
     for client in &clients {
-        assert_eq!(report(client, MONTH).await, 1);
-        assert_eq!(report(client, 0).await, 1);
+        assert_eq!(report_date(client, MONTH).await, 1);
+        assert_eq!(report_date(client, 0).await, 1);
     }
     eventually_async(async || {
-        report(&clients[0], MONTH).await;
-        match report(&clients[1], MONTH).await {
+        report_date(&clients[0], MONTH).await;
+        match report_date(&clients[1], MONTH).await {
             0 => Ok(()),
             count => Err(format!("{count} lines remain")),
         }
@@ -72,6 +72,7 @@ async fn expired_lines_are_kept_until_a_line_arrives() {
     let mut at_startup = None;
     client.service.report_date(&mut at_startup).await.unwrap();
     assert_eq!(stored_lines(&client).await, 1);
+    // The new line replaces the expired one.
     push_chunk(&client).await;
     client.service.report_date(&mut at_startup).await.unwrap();
     assert_eq!(stored_lines(&client).await, 1);
@@ -84,5 +85,5 @@ async fn line_from_the_future_does_not_block_retention() {
         client.clock_offset.store(offset, Ordering::Relaxed);
         push_chunk(&client).await;
     }
-    assert_eq!(report(&client, MONTH).await, 1);
+    assert_eq!(report_date(&client, MONTH).await, 1);
 }

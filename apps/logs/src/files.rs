@@ -159,7 +159,7 @@ impl ChunkStore {
     /// Returns an error if a file operation fails.
     pub fn write(&mut self, number: u64, bytes: &[u8]) -> io::Result<ChunkLocation> {
         let file = self.file(number, checksums(bytes));
-        self.create(file.path(), bytes)?;
+        self.write_synced(file.path(), bytes)?;
         self.chunks.insert(number, Arc::clone(&file));
         self.unsaved += 1;
         Ok(ChunkLocation::File(file))
@@ -170,7 +170,7 @@ impl ChunkStore {
         self.unsaved
     }
 
-    fn create(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    fn write_synced(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let file = self.disk.create(path)?;
         let result = file.write_at(bytes, 0).and_then(|()| file.sync_data());
         if result.is_err() {
@@ -207,7 +207,7 @@ impl ChunkStore {
         let state = postcard::to_extend(&state, Vec::from(FORMAT)).map_err(io::Error::other)?;
         let checksum = crc32c::crc32c(&state).to_le_bytes();
         let new = self.dir.join(NEW_STATE);
-        self.create(&new, &[&checksum[..], &state].concat())?;
+        self.write_synced(&new, &[&checksum[..], &state].concat())?;
         // Make the directory entries of new chunks durable before replacing the state file, because
         // the new state file refers to those chunks.
         self.disk.sync_dir(&self.dir)?;

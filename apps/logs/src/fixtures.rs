@@ -39,10 +39,10 @@ pub struct Client {
 
 impl Client {
     pub fn new() -> Self {
-        Self::with(None)
+        Self::with_users(None)
     }
 
-    pub fn with(users: Option<Users>) -> Self {
+    pub fn with_users(users: Option<Users>) -> Self {
         Self::member(&MemoryCluster::new(), 1, 1, users)
     }
 

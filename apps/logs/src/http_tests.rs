@@ -187,7 +187,7 @@ async fn grafana_histogram_queries_work() {
 #[tokio::test]
 async fn unauthenticated_requests_are_rejected() {
     let users = Users::parse("ann:secret").expect("user file should be valid");
-    let client = Client::with(Some(users));
+    let client = Client::with_users(Some(users));
     let body = line("mail", client.service.time(), "x").to_string();
     let authorization = |authorization| {
         [

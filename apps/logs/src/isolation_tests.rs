@@ -14,7 +14,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
 use crate::fixtures::{Client, line};
-use crate::limit_tests::relp;
+use crate::limit_tests::send_relp;
 
 type Tail = WebSocketStream<MaybeTlsStream<TcpStream>>;
 
@@ -48,7 +48,7 @@ async fn isolated_replica_fails_all_waiting_clients() {
         client.send_request(request.unwrap())
     });
     let push = client.push(&body);
-    let syslog = relp(&client, "y");
+    let syslog = send_relp(&client, "y");
     let all = async { tokio::join!(socket.next(), push, syslog, join_all(queries)) };
     let (tail, push, is_acknowledged, queries) = timeout(Duration::from_secs(40), all)
         .await

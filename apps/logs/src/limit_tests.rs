@@ -51,14 +51,14 @@ async fn read_to_end(mut connection: DuplexStream) -> String {
 }
 
 /// Sends one RELP message and returns whether it was acknowledged.
-pub async fn relp(client: &Client, text: &str) -> bool {
+pub async fn send_relp(client: &Client, text: &str) -> bool {
     let sent = format!("1 syslog {} {text}\n2 close 0\n", text.len());
     let response = read_to_end(connect(client, &sent).await).await;
     response.contains("200 OK")
 }
 
 /// Opens a tail connection.
-async fn follow(client: &Client) -> DuplexStream {
+async fn open_tail(client: &Client) -> DuplexStream {
     let mut connection = connect(client, TAIL).await;
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -105,7 +105,7 @@ async fn identical_syslog_messages_are_all_stored() {
     let client = Client::new();
     let time = chrono::DateTime::from_timestamp_nanos(client.service.time() as i64);
     let message = format!("<13>1 {} one mail - - - sent", time.to_rfc3339());
-    assert!(relp(&client, &message).await && relp(&client, &message).await);
+    assert!(send_relp(&client, &message).await && send_relp(&client, &message).await);
     assert_eq!(client.texts().await, ["sent", "sent"]);
 }
 
@@ -123,7 +123,7 @@ async fn only_retransmitted_syslog_messages_are_dropped() {
         ("8", "one", "c"),
     ] {
         let message = format!(r#"<13>1 - {host} mail - - [little-raft uuid="{uuid}"] {text}"#);
-        assert!(relp(&client, &message).await);
+        assert!(send_relp(&client, &message).await);
     }
     let mut texts = client.texts().await;
     texts.sort();
@@ -134,7 +134,7 @@ async fn only_retransmitted_syslog_messages_are_dropped() {
 async fn idle_clients_are_disconnected() {
     let client = Client::new();
     // Until the cluster has a policy, requests wait for the replica, which uses real time.
-    assert!(relp(&client, "first").await);
+    assert!(send_relp(&client, "first").await);
     client.texts().await;
     tokio::time::pause();
     let half_a_body = format!("{PUSH}Content-Length: 100\r\n\r\nhalf");
@@ -164,9 +164,9 @@ async fn partial_messages_share_the_memory_budget() {
     ] {
         let mut unfinished = connect(&client, &format!("{head}{half}")).await;
         assert_eq!(client.push(&line("mail", now, &large)).await.0, 503);
-        assert!(!relp(&client, &large).await);
+        assert!(!send_relp(&client, &large).await);
         assert_eq!(client.push(&line("mail", now, "small")).await.0, 204);
-        assert!(relp(&client, "small").await);
+        assert!(send_relp(&client, "small").await);
         unfinished.shutdown().await.unwrap();
         read_to_end(unfinished).await;
         assert_eq!(client.push(&line("mail", now, &large)).await.0, 204);
@@ -178,7 +178,7 @@ async fn size_limit_applies_after_authentication_and_decompression() {
     let mut bomb = GzEncoder::new(Vec::new(), Compression::fast());
     bomb.write_all(&vec![b' '; BODY_BYTES_MAX + 1]).unwrap();
     let bomb = bomb.finish().unwrap();
-    let client = Client::with(Some(Users::parse("ann:secret").unwrap()));
+    let client = Client::with_users(Some(Users::parse("ann:secret").unwrap()));
     for (authorization, status) in [("Bearer guessed", 401), ("Bearer secret", 413)] {
         let headers = [
             JSON,
@@ -282,7 +282,7 @@ async fn read_detects_a_disconnected_client() {
 #[tokio::test]
 async fn stalled_tail_client_is_disconnected() {
     let client = Client::new();
-    let _connection = follow(&client).await;
+    let _connection = open_tail(&client).await;
     let large = line("mail", client.service.time(), &"x".repeat(200_000));
     assert_eq!(client.push(&large).await.0, 204);
     pause();
@@ -293,7 +293,7 @@ async fn stalled_tail_client_is_disconnected() {
 #[tokio::test]
 async fn tail_is_disconnected_instead_of_skipping_lines() {
     let client = Client::new();
-    let connection = follow(&client).await;
+    let connection = open_tail(&client).await;
     let after_gap = Line {
         number: 2,
         labels: Arc::default(),
@@ -310,7 +310,7 @@ async fn tail_is_disconnected_instead_of_skipping_lines() {
 #[tokio::test]
 async fn tail_rejects_large_client_messages() {
     let client = Client::new();
-    let mut connection = follow(&client).await;
+    let mut connection = open_tail(&client).await;
     // The header of a 65,535-byte binary frame.
     let head = [0x82, 0xfe, 0xff, 0xff, 0, 0, 0, 0];
     connection.write_all(&head).await.unwrap();

@@ -65,9 +65,11 @@ struct JsonStream {
     values: Vec<Value>,
 }
 
+const SERVICE_NAME: &str = "service_name";
+
 /// The labels from which Loki derives `service_name`, in order of preference.
 const SERVICE_LABELS: [&str; 14] = [
-    "service_name",
+    SERVICE_NAME,
     "service",
     "app",
     "application",
@@ -92,7 +94,7 @@ fn stream_labels(labels: impl IntoIterator<Item = (String, String)>) -> Labels {
     if !labels.is_empty() {
         let service = SERVICE_LABELS.iter().find_map(|name| labels.get(*name));
         let service = service.map_or("unknown_service", String::as_str).to_owned();
-        labels.insert(SERVICE_LABELS[0].to_owned(), service);
+        labels.insert(SERVICE_NAME.to_owned(), service);
     }
     labels.into()
 }

@@ -71,7 +71,7 @@ pub async fn query_range(
     params: Params,
 ) -> HttpResult {
     let now = service.time();
-    let encoding = Encoding::of(&headers);
+    let encoding = Encoding::from_headers(&headers);
     let permit = service.memory.permit();
     let inspect = move |logs: &Logs, is_canceled: IsCanceled<'_>| match params.expr()? {
         Expr::Lines(query) => {

@@ -26,7 +26,7 @@ enum Reason {
     #[error(
         "missing or malformed labels: a stream needs at least one label, as in {{app=\"mail\"}}"
     )]
-    NoLabels,
+    MissingOrMalformedLabels,
     #[error("invalid name of a label; names must match [a-zA-Z_][a-zA-Z0-9_]*")]
     InvalidName,
     #[error("labels too large: {0} bytes in memory (limit: {LABELS_BYTES_MAX})")]
@@ -104,7 +104,7 @@ impl Rejections {
 
 fn stream_reason(labels: &Labels) -> Option<Reason> {
     match labels.bytes() {
-        0 => Some(Reason::NoLabels),
+        0 => Some(Reason::MissingOrMalformedLabels),
         bytes if bytes > LABELS_BYTES_MAX => Some(Reason::LargeLabels(bytes)),
         _ if has_invalid_name(labels) => Some(Reason::InvalidName),
         _ => None,

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tokio_tungstenite::connect_async;
 
 use crate::fixtures::{Client, FORM, line};
-use crate::limit_tests::relp;
+use crate::limit_tests::send_relp;
 use crate::logs::{HOUR, PolicyChange};
 use crate::machine::Command;
 use crate::memory::BUDGET_BYTES;
@@ -110,7 +110,7 @@ async fn expired_lines_are_not_returned() {
 #[tokio::test]
 async fn syslog_message_with_an_expired_timestamp_is_returned() {
     let client = Client::new();
-    assert!(relp(&client, "<13>1 2001-01-01T00:00:00Z one mail - - - sent").await);
+    assert!(send_relp(&client, "<13>1 2001-01-01T00:00:00Z one mail - - - sent").await);
     let response = client.get("query_range?query={}").await;
     assert_eq!(response["data"]["result"][0]["values"][0][1], "sent");
 }

@@ -25,11 +25,11 @@ fn open(disk: &SimDisk) -> Machine {
 /// Adds four lines in two streams. If the retention limit `bytes` is small, the lines are turned
 /// into a chunk.
 fn push(machine: &mut Machine, index: u64, bytes: u64) {
-    assert_eq!(added(machine, index, bytes), 4);
+    assert_eq!(apply_lines(machine, index, bytes), 4);
 }
 
 /// Applies the lines of [`push`], and returns how many of them were new.
-fn added(machine: &mut Machine, index: u64, bytes: u64) -> u64 {
+fn apply_lines(machine: &mut Machine, index: u64, bytes: u64) -> u64 {
     let labels = |app: &str| Labels::from_iter([("app".to_owned(), app.to_owned())]);
     let line = |number: u64| Record {
         time: 10 * index + number,
@@ -65,7 +65,7 @@ fn commit(machine: &mut Machine, index: u64) {
 }
 
 /// Returns the lines of one stream.
-fn mail(machine: &Machine) -> Result<Vec<String>, SelectError> {
+fn mail_lines(machine: &Machine) -> Result<Vec<String>, SelectError> {
     let is_mail = |labels: &Labels| labels.get("app") == Some("mail");
     let lines = machine
         .logs
@@ -91,7 +91,10 @@ fn restart_resumes_from_the_saved_state() {
         let committed = machine.commit(LogId::new(SAVE_EVERY + 1, 1), &LibraryState::default());
         committed.expect("commit should succeed");
     }
-    assert_eq!((mail(&machine).unwrap().len(), chunks(&disk).len()), (6, 2));
+    assert_eq!(
+        (mail_lines(&machine).unwrap().len(), chunks(&disk).len()),
+        (6, 2)
+    );
     drop(machine);
 
     let mut machine = open(&disk);
@@ -101,16 +104,22 @@ fn restart_resumes_from_the_saved_state() {
         (SAVE_EVERY, &b"library"[..])
     );
     let first = [r#"line 1.1 {id="1"}"#, r#"line 1.2 {id="1"}"#];
-    assert_eq!(mail(&machine).unwrap(), first);
+    assert_eq!(mail_lines(&machine).unwrap(), first);
     push(&mut machine, 2, 10_000);
     commit(&mut machine, 2);
-    assert_eq!((mail(&machine).unwrap().len(), chunks(&disk).len()), (4, 2));
+    assert_eq!(
+        (mail_lines(&machine).unwrap().len(), chunks(&disk).len()),
+        (4, 2)
+    );
 
     // The files of expired chunks are kept while a reader still holds the old state.
     let reader = machine.logs.clone();
     push(&mut machine, 3, 0);
     commit(&mut machine, 3);
-    assert_eq!((mail(&machine).unwrap().len(), chunks(&disk).len()), (2, 3));
+    assert_eq!(
+        (mail_lines(&machine).unwrap().len(), chunks(&disk).len()),
+        (2, 3)
+    );
     let read = reader.select(0..Time::MAX, false, 100, |_| true, |_| true, &|| false);
     assert_eq!(read.expect("files should still exist").len(), 8);
     drop(reader);
@@ -165,11 +174,11 @@ fn snapshot_transfers_chunks_and_new_lines() {
     lagging
         .restore(&mut &bytes[..])
         .expect("snapshot should be intact");
-    assert_eq!(mail(&lagging).unwrap(), mail(&machine).unwrap());
+    assert_eq!(mail_lines(&lagging).unwrap(), mail_lines(&machine).unwrap());
     drop(lagging);
     let mut lagging = open(&other);
     assert_eq!(
-        (mail(&lagging).unwrap().len(), chunks(&other).len()),
+        (mail_lines(&lagging).unwrap().len(), chunks(&other).len()),
         (2, 1)
     );
 
@@ -181,7 +190,7 @@ fn snapshot_transfers_chunks_and_new_lines() {
     commit(&mut lagging, 4);
     drop(lagging);
     let lagging = open(&other);
-    assert_eq!(mail(&lagging).unwrap(), mail(&machine).unwrap());
+    assert_eq!(mail_lines(&lagging).unwrap(), mail_lines(&machine).unwrap());
     assert_eq!(lagging.digest(), machine.digest());
     assert_eq!(chunks(&other).len(), 3);
 }
@@ -220,7 +229,7 @@ fn deduplication_survives_restart_and_snapshot() {
         .restore(&mut &bytes[..])
         .expect("snapshot should be intact");
     for machine in [&mut machine, &mut other] {
-        assert_eq!(added(machine, 1, 10_000), 0);
+        assert_eq!(apply_lines(machine, 1, 10_000), 0);
         push(machine, 2, 10_000);
     }
     assert_eq!(machine.digest(), other.digest());
@@ -272,7 +281,7 @@ fn corruption_is_detected() {
         panic!("expected one chunk");
     };
     disk.change(path, |bytes| bytes[20] ^= 1);
-    let error = mail(&machine)
+    let error = mail_lines(&machine)
         .expect_err("flipped bit should be detected")
         .to_string();
     assert!(error.contains("0-1.parquet is corrupt"), "{error}");
@@ -318,7 +327,7 @@ fn reader_of_a_closed_state_removes_no_file_of_the_repaired_state() {
     push(&mut repaired, 1, 10_000);
     commit(&mut repaired, 1);
     drop(reader);
-    assert_eq!(mail(&repaired).unwrap().len(), 2);
+    assert_eq!(mail_lines(&repaired).unwrap().len(), 2);
 }
 
 /// A replica stops if its digest differs, so a change of this value would break rolling upgrades.

@@ -23,7 +23,7 @@ pub enum Encoding {
 
 impl Encoding {
     /// Returns the encoding that the client requested.
-    pub fn of(headers: &HeaderMap) -> Self {
+    pub fn from_headers(headers: &HeaderMap) -> Self {
         let flags = headers.get(FLAGS).and_then(|flags| flags.to_str().ok());
         let mut flags = flags.unwrap_or_default().split(',');
         if flags.any(|flag| flag.trim() == CATEGORIZE_LABELS) {

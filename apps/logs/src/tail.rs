@@ -46,7 +46,7 @@ pub async fn tail(
 ) -> Result<Response, HttpError> {
     let times = params.times(service.time())?.start..TIME_MAX;
     let limit = params.limit()?;
-    let encoding = Encoding::of(&headers);
+    let encoding = Encoding::from_headers(&headers);
     let new_lines = service.new_lines.subscribe();
     let select = move |logs: &Logs, is_canceled: IsCanceled<'_>| {
         let query = params.query()?;

@@ -211,7 +211,7 @@ async fn tail_follows_one_tenant() {
 
 #[tokio::test]
 async fn limited_user_reaches_only_its_tenants() {
-    let client = Client::with(Some(Users::parse("ann[a]:one\nbob[a|b]:two").unwrap()));
+    let client = Client::with_users(Some(Users::parse("ann[a]:one\nbob[a|b]:two").unwrap()));
     for (password, tenants, expected) in [
         ("one", None, 200),
         ("one", Some("a"), 200),

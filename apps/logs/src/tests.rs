@@ -28,8 +28,8 @@ fn batch(key: Option<u8>, app: &str, lines: &[(Time, &str)]) -> Batch {
 }
 
 fn read(logs: &Logs, times: Range<Time>, is_backward: bool, limit: usize) -> Vec<String> {
-    let is_mail = |labels: &Labels| labels.get("app") != Some("web");
-    let lines = logs.select(times, is_backward, limit, is_mail, |_| true, &|| false);
+    let is_not_web = |labels: &Labels| labels.get("app") != Some("web");
+    let lines = logs.select(times, is_backward, limit, is_not_web, |_| true, &|| false);
     let lines = lines.expect("in-memory read should succeed");
     lines.iter().map(|line| line.record.text.clone()).collect()
 }

@@ -91,7 +91,7 @@ impl DiskSpace {
     }
 
     async fn query_leader<M: RawStateMachine>(&self, replica: &Replica<M>) {
-        if !self.0.has_new_data.swap(false, Relaxed) && !self.is_full() {
+        if !self.0.has_write_attempt.swap(false, Relaxed) && !self.is_full() {
             return;
         }
         let reply = replica.query_leader(encode(self.is_replica_full()));

@@ -46,8 +46,9 @@ struct State {
     is_paused: AtomicBool,
     /// Whether the leader has reported that no majority of the replicas has free space.
     is_cluster_full: AtomicBool,
-    /// Whether new data was admitted since the last leader query.
-    has_new_data: AtomicBool,
+    /// Whether a request has tried to add data since the last leader query, even if it was
+    /// rejected.
+    has_write_attempt: AtomicBool,
     /// Whether the replica has started and owns the data directory. The reserve file does not grow
     /// until the replica has started.
     has_started: AtomicBool,
@@ -94,7 +95,7 @@ impl DiskSpace {
     /// Returns an error if this replica's disk is full, or no majority of the replicas has free
     /// space.
     pub fn admit(&self) -> Result<(), DiskFull> {
-        self.0.has_new_data.store(true, Relaxed);
+        self.0.has_write_attempt.store(true, Relaxed);
         if self.is_full() {
             Err(DiskFull)
         } else {

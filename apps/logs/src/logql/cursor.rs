@@ -56,7 +56,7 @@ impl<'a> Cursor<'a> {
     ///
     /// # Errors
     /// Returns an error if input remains.
-    pub fn end(self) -> Result<(), QueryError> {
+    pub fn expect_end(self) -> Result<(), QueryError> {
         match self.text {
             "" => Ok(()),
             _ => Err(self.unsupported()),

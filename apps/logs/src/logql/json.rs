@@ -40,7 +40,7 @@ pub fn path(text: &str) -> Result<Vec<Key>, QueryError> {
         } else if path.is_empty() || rest.skip(".") {
             path.push(Key::Name(rest.name()?));
         } else {
-            return rest.end().map(|()| path);
+            return rest.expect_end().map(|()| path);
         }
     }
     Err(QueryError::TooMany("keys in a JSON path", DEPTH_MAX))

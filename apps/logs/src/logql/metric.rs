@@ -108,7 +108,7 @@ impl Metric {
     pub fn parse(text: &str) -> Result<Self, QueryError> {
         let mut rest = Cursor::new(text);
         let metric = Parser::default().expression(&mut rest, 0)?;
-        rest.end()?;
+        rest.expect_end()?;
         metric.require_series()
     }
 

@@ -102,7 +102,7 @@ impl Query {
     pub fn parse(text: &str) -> Result<Self, QueryError> {
         let mut rest = Cursor::new(text);
         let query = Self::take(&mut rest)?;
-        rest.end()?;
+        rest.expect_end()?;
         if query.unwrapped().is_some() {
             return Err(QueryError::Invalid("unwrap requires a metric query"));
         }
@@ -181,7 +181,7 @@ impl Query {
             rest.expect("=")?;
             labels.push((name, rest.string()?));
         }
-        rest.end()?;
+        rest.expect_end()?;
         Ok(labels.into_iter().collect())
     }
 

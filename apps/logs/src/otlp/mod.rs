@@ -35,7 +35,7 @@ pub async fn export(
 ) -> Result<Response, HttpError> {
     let mut permit = service.memory.permit();
     let body = body::read(&mut headers, body, BODY_BYTES_MAX, &mut permit).await?;
-    let format = Format::of(&headers)?;
+    let format = Format::from_headers(&headers)?;
     let now = service.time();
     let parse = move |body: &[u8]| lines::streams(format.decode(body)?, now);
     let rejection = store(&service, tenant, body, permit, parse).await?;
@@ -54,7 +54,7 @@ enum Format {
 }
 
 impl Format {
-    fn of(headers: &HeaderMap) -> Result<Self, HttpError> {
+    fn from_headers(headers: &HeaderMap) -> Result<Self, HttpError> {
         let unknown = |reason| Err(HttpError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, reason));
         // `body::read` removes the header if it has decompressed the body.
         let encoding = header_value(headers, header::CONTENT_ENCODING)?;

@@ -56,7 +56,10 @@ impl Databases {
             open_max: OPEN_MAX.min(files_max / FILES_PER_DATABASE) as usize,
         });
         let paths = files_with_prefix(&directory.join(DATABASES), "")?;
-        let mut names: Vec<_> = paths.iter().filter_map(|path| FileName::of(path)).collect();
+        let mut names: Vec<_> = paths
+            .iter()
+            .filter_map(|path| FileName::from_path(path))
+            .collect();
         names.sort();
         let mut all = BTreeMap::new();
         for name in names {

@@ -268,7 +268,7 @@ pub struct Schema {
 }
 
 impl Schema {
-    fn of(first: &[u8]) -> Self {
+    fn from_first_page(first: &[u8]) -> Self {
         Self {
             cookie: Field::SchemaCookie.get(first),
             encoding: Field::Encoding.get(first),
@@ -287,7 +287,7 @@ pub fn write(
     stamp: Stamp,
 ) -> Result<(Schema, Schema), PagesError> {
     let mut first = read(connection, 1)?.ok_or_else(|| PagesError::corrupt("the file is empty"))?;
-    let before = Schema::of(&first);
+    let before = Schema::from_first_page(&first);
     let old_count = Field::Count.get(&first);
     let write = "INSERT INTO main.sqlite_dbpage (pgno, data) VALUES (?, ?)";
     let mut write = connection.prepare_cached(write)?;
@@ -302,7 +302,7 @@ pub fn write(
     }
     first[STAMP].copy_from_slice(&stamp.to_bytes());
     // Write page 1 last, because writing it makes SQLite reload the schema from the other pages.
-    let after = Schema::of(&first);
+    let after = Schema::from_first_page(&first);
     let count = Field::Count.get(&first);
     if count < old_count {
         // Inserting `NULL` removes that page and all later pages, but only if it is the last

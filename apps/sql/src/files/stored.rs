@@ -31,7 +31,7 @@ pub struct FileName {
 
 impl FileName {
     /// Parses a path, or returns `None` if it is not a database file.
-    pub fn of(path: &Path) -> Option<Self> {
+    pub fn from_path(path: &Path) -> Option<Self> {
         let name = path.file_name()?.to_str()?.strip_suffix(".sqlite")?;
         let (name, generation) = name.rsplit_once('.')?;
         let (database, id) = name.rsplit_once('.')?;

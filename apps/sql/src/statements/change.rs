@@ -58,7 +58,7 @@ pub fn take(
     before: u32,
 ) -> Result<(u64, Vec<Page>), PagesError> {
     let written = written_pages(connection, frames, before);
-    end(connection)?;
+    check_and_roll_back(connection)?;
     written
 }
 
@@ -72,7 +72,7 @@ pub fn roll_back(connection: &Connection) {
 
 /// Ends the transaction with a `COMMIT`, because SQLite checks deferred foreign keys only at commit
 /// time. The commit hook then turns the commit into a rollback.
-fn end(connection: &Connection) -> rusqlite::Result<()> {
+fn check_and_roll_back(connection: &Connection) -> rusqlite::Result<()> {
     let Err(error) = connection.execute_batch("COMMIT") else {
         return Ok(());
     };

@@ -73,7 +73,7 @@ impl RequestQueue {
     pub(super) fn fail_all(&self, failure: &Failure) {
         let waiting = std::mem::take(&mut self.0.lock().waiting);
         for queued in waiting {
-            queued.end(Err(failure.clone()));
+            queued.complete(Err(failure.clone()));
         }
     }
 
@@ -84,7 +84,7 @@ impl RequestQueue {
 }
 
 impl QueuedRequest {
-    pub(super) fn end(self, outcome: Outcome) {
+    pub(super) fn complete(self, outcome: Outcome) {
         // The client may have disconnected.
         drop(self.outcome.send(outcome));
     }

@@ -23,7 +23,7 @@ fn edge_cases() -> Vec<Value> {
 }
 
 fn random_value(rng: &mut StdRng) -> Value {
-    let length = 0..rng.random_range(0..40);
+    let length = rng.random_range(0..40);
     match rng.random_range(0..5) {
         0 => Value::Integer(rng.random()),
         1 => Value::Real(rng.random_range(-90.0..90.0)),
@@ -31,8 +31,8 @@ fn random_value(rng: &mut StdRng) -> Value {
             real if real.is_finite() => Value::Real(real),
             _ => Value::Null,
         },
-        3 => Value::Text(length.map(|_| rng.random::<char>()).collect()),
-        _ => Value::Blob(length.map(|_| rng.random()).collect()),
+        3 => Value::Text((0..length).map(|_| rng.random::<char>()).collect()),
+        _ => Value::Blob((0..length).map(|_| rng.random()).collect()),
     }
 }
 
@@ -169,7 +169,7 @@ fn arguments_are_bound_as_in_sqld() {
     const INVALID: &str = "ARGS_INVALID";
     let database = TestDatabase::new();
     let value = |number: usize| json!({"type": "integer", "value": number.to_string()});
-    // The values of both kinds of arguments count from 1.
+    // The nth positional or named argument has the value n.
     for (parameters, positional, names, expected) in [
         ("$2, $1", 2, "", INVALID),
         (":b, @a", 2, "", INVALID),

@@ -115,11 +115,11 @@ impl Writer {
         };
         file.pool.put(client, Role::Writer);
         self.reroute(group.exited);
-        self.end(&file, local, group.completed);
+        self.finish_group(&file, local, group.completed);
         Ok(())
     }
 
-    fn end(
+    fn finish_group(
         &self,
         file: &OpenFile,
         local: LocalOutcome,
@@ -237,7 +237,7 @@ impl Writer {
         let (retried, finished): (Vec<_>, _) = requests.into_iter().partition(may_retry);
         self.requeue(retried, |queued| queued.conflicts += 1);
         for (queued, response) in finished {
-            queued.end(outcome.clone().map(|()| Some(response.body)));
+            queued.complete(outcome.clone().map(|()| Some(response.body)));
         }
     }
 
@@ -256,7 +256,7 @@ impl Writer {
             queued.is_alone = true;
             match exit {
                 Exit::Alone => self.database.queues.writes.put_back([queued].into_iter()),
-                Exit::Session => queued.end(Ok(None)),
+                Exit::Session => queued.complete(Ok(None)),
             }
         }
     }
