@@ -182,7 +182,11 @@ impl Connection {
                 self.execute(Command::Delete { client, id }, "DELETED")
                     .await?
             }
-            Request::Release(id, priority, delay) => {
+            Request::Release {
+                id,
+                priority,
+                delay,
+            } => {
                 let release = Command::Release {
                     client,
                     id,
@@ -191,7 +195,7 @@ impl Connection {
                 };
                 self.execute(release, "RELEASED").await?
             }
-            Request::Bury(id, priority) => {
+            Request::Bury { id, priority } => {
                 self.execute(
                     Command::Bury {
                         client,

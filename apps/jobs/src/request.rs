@@ -32,10 +32,16 @@ pub enum Request {
     Reserve(Option<u32>),
     ReserveJob(u64),
     Delete(u64),
-    /// The job ID, the new priority and the delay in seconds.
-    Release(u64, u32, u32),
-    /// The job ID and the new priority.
-    Bury(u64, u32),
+    /// The delay is in seconds.
+    Release {
+        id: u64,
+        priority: u32,
+        delay: u32,
+    },
+    Bury {
+        id: u64,
+        priority: u32,
+    },
     Touch(u64),
     Watch(String),
     Ignore(String),
@@ -176,7 +182,7 @@ fn parse(words: &[&str]) -> Result<Request, Malformed> {
         ("release", [id, priority, delay]) => release(id, priority, delay),
         ("bury", [id, priority]) => number(id)
             .zip(number(priority))
-            .map(|(id, priority)| Request::Bury(id, priority)),
+            .map(|(id, priority)| Request::Bury { id, priority }),
         ("touch", [id]) => number(id).map(Request::Touch),
         ("watch", [name]) => tube(name).map(Request::Watch),
         ("ignore", [name]) => tube(name).map(Request::Ignore),
@@ -239,11 +245,11 @@ fn schedule(priority: &str, delay: &str, time_to_run: &str) -> Option<Schedule> 
 }
 
 fn release(id: &str, priority: &str, delay: &str) -> Option<Request> {
-    Some(Request::Release(
-        number(id)?,
-        number(priority)?,
-        number(delay)?,
-    ))
+    Some(Request::Release {
+        id: number(id)?,
+        priority: number(priority)?,
+        delay: number(delay)?,
+    })
 }
 
 /// Parses a number that consists only of digits.

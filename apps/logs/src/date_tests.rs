@@ -26,7 +26,7 @@ async fn report_date(client: &Client, offset: u64) -> u64 {
 }
 
 async fn stored_lines(client: &Client) -> u64 {
-    client.service.local_logs().await.unwrap().size().0
+    client.service.local_logs().await.unwrap().size().lines
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use littleraft::raw::LogId;
 use littleraft_wal::{Disk, DiskLock, RealDisk};
 use serde::{Deserialize, Serialize};
 
@@ -42,8 +43,10 @@ pub struct ChunkStore {
 /// The contents of the state file.
 #[derive(Serialize, Deserialize)]
 pub struct State {
-    /// The index and term of the last applied command.
-    pub position: (u64, u64),
+    /// The index of the last applied command.
+    pub index: u64,
+    /// The term of the last applied command.
+    pub term: u64,
     /// The library's own state.
     pub library: Vec<u8>,
     /// The log store, without the contents of the chunks.
@@ -192,11 +195,12 @@ impl ChunkStore {
     ///
     /// # Errors
     /// Returns an error if a file operation fails.
-    pub fn save(&mut self, position: (u64, u64), library: &[u8], logs: &Logs) -> io::Result<()> {
+    pub fn save(&mut self, position: LogId, library: &[u8], logs: &Logs) -> io::Result<()> {
         let is_needed = |number: &u64| logs.has_chunk(*number);
         let chunks = self.chunks.iter().filter(|(number, _)| is_needed(number));
         let state = State {
-            position,
+            index: position.index,
+            term: position.term,
             library: library.to_vec(),
             logs: logs.clone(),
             generation: self.generation,

@@ -203,7 +203,7 @@ async fn unauthenticated_requests_are_rejected() {
     ] {
         let response = client.post("push", authorization, body.as_bytes()).await;
         assert_eq!(response.0, status, "{}", response.1);
-        let (lines, _) = client.service.local_logs().await.unwrap().size();
+        let lines = client.service.local_logs().await.unwrap().size().lines;
         assert_eq!(lines, u64::from(status == 204));
     }
     for (path, status, text) in [

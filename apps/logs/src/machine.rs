@@ -126,9 +126,8 @@ impl Machine {
     /// Creates a state machine from its files and their saved state.
     pub fn new((files, state): (ChunkStore, Option<State>)) -> Self {
         let saved = state.as_ref().map(|state| {
-            let (index, term) = state.position;
             let library = LibraryState(state.library.clone().into());
-            (LogId::new(index, term), library)
+            (LogId::new(state.index, state.term), library)
         });
         Self {
             logs: state.map(|state| state.logs).unwrap_or_default(),
@@ -278,8 +277,7 @@ impl DurableStateMachine for Machine {
         if !is_due {
             return Ok(());
         }
-        let position = (upto.index, upto.term);
-        self.files.save(position, &library.0, &self.logs)?;
+        self.files.save(upto, &library.0, &self.logs)?;
         self.saved = (upto, library.clone());
         self.has_shrunk = false;
         for file in self.replaced.take().unwrap_or_default() {

@@ -9,6 +9,7 @@ use littleraft_admin::probe_readiness;
 use serde_json::{Value, json};
 
 use crate::error::HttpError;
+use crate::logs::StoreSize;
 use crate::service::Service;
 
 /// Returns 200 and the leader's ID if this replica can serve a query now, and 503 otherwise.
@@ -35,7 +36,7 @@ pub async fn metrics(State(service): State<Arc<Service>>) -> Scrape {
     let scrape = service.metrics.scrape();
     // The state is unavailable during a repair, when the other metrics matter most.
     if let Ok(logs) = service.local_logs().await {
-        let (lines, bytes) = logs.size();
+        let StoreSize { lines, bytes } = logs.size();
         let streams = logs.labels().count() as u64;
         scrape.gauge("lines", "Number of stored lines", lines);
         scrape.gauge("bytes", "Uncompressed size of the stored lines", bytes);

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::line::{Batch, Labels, Record, Time};
-use crate::logs::{HOUR, Logs, Retention};
+use crate::logs::{HOUR, Logs, Retention, StoreSize};
 
 const RETENTION: Retention = Retention {
     age: 100 * HOUR,
@@ -129,8 +129,8 @@ fn retention_removes_lines_by_age_and_size() {
     assert_eq!(texts(&logs), ["c", "d"]);
     assert_eq!(logs.labels().collect::<Vec<_>>(), [&labels("new")]);
 
-    let (count, bytes) = logs.size();
-    assert_eq!(count, 2);
+    let StoreSize { lines, bytes } = logs.size();
+    assert_eq!(lines, 2);
     let retention = Retention { bytes, ..retention };
     logs.push(18 * HOUR, batch(None, "db", &[(18 * HOUR, "e")]), retention);
     assert_eq!(texts(&logs), ["e"]);
@@ -156,7 +156,7 @@ fn metadata_counts_toward_size_and_creates_no_stream() {
         batch.streams[0].1[0].metadata = Labels::from_iter([("trace_id".to_owned(), id)]);
         logs.push(0, batch, RETENTION);
     }
-    let (lines, bytes) = logs.size();
+    let StoreSize { lines, bytes } = logs.size();
     assert_eq!(logs.labels().count(), 1);
     assert!(bytes <= RETENTION.bytes && lines < 5_000, "{lines} lines");
 }

@@ -1,6 +1,7 @@
 //! Evaluates range aggregations.
 
 use std::collections::{HashMap, hash_map};
+use std::ops::Range;
 
 use super::{Budget, EvalError, EvalTimes, Matrix, Values};
 use crate::line::{Labels, Line, Time};
@@ -86,8 +87,8 @@ impl<'a> Accumulator<'a> {
             .filter(|streams| !self.metric.needs(DETECTED_LEVEL) || streams.iter().all(has_level)))
     }
 
-    /// Returns the indexes of the points at which a line enters and leaves the window.
-    fn points(&self, time: Time) -> (usize, usize) {
+    /// Returns the indexes of the points whose window contains `time`.
+    fn points(&self, time: Time) -> Range<usize> {
         self.eval_times
             .points(time, self.metric.range, self.metric.offset)
     }
@@ -114,9 +115,9 @@ impl<'a> Accumulator<'a> {
         }
         let changes = &mut self.tally(&entry)?.changes;
         let points = |time: &Time| eval_times.points(*time, metric.range, metric.offset);
-        while let Some((enter, leave)) = times.first().map(points) {
-            let count = times.partition_point(|time| points(time) == (enter, leave));
-            for (index, lines) in [(enter, count as i64), (leave, -(count as i64))] {
+        while let Some(Range { start, end }) = times.first().map(points) {
+            let count = times.partition_point(|time| points(time) == (start..end));
+            for (index, lines) in [(start, count as i64), (end, -(count as i64))] {
                 changes[index].lines += lines;
                 changes[index].bytes += lines * entry.text.len() as i64;
             }
@@ -176,8 +177,8 @@ impl<'a> Accumulator<'a> {
         samples.sort_unstable_by_key(|(time, _)| *time);
         let window = |index| {
             check_canceled(self.is_canceled)?;
-            let start = samples.partition_point(|(time, _)| self.points(*time).1 <= index);
-            let end = samples.partition_point(|(time, _)| self.points(*time).0 <= index);
+            let start = samples.partition_point(|(time, _)| self.points(*time).end <= index);
+            let end = samples.partition_point(|(time, _)| self.points(*time).start <= index);
             Ok(operator.apply(samples[start..end].iter().map(|(_, value)| *value)))
         };
         (0..self.eval_times.count()).map(window).collect()

@@ -54,13 +54,10 @@ impl EvalTimes {
         (self.first + 1).saturating_sub(range + offset)..(last + 1).saturating_sub(offset)
     }
 
-    /// Returns the indexes of the points at which a line enters and leaves such a window.
-    pub(super) fn points(self, time: Time, range: Time, offset: Time) -> (usize, usize) {
+    /// Returns the indexes of the points whose window contains `time`.
+    pub(super) fn points(self, time: Time, range: Time, offset: Time) -> Range<usize> {
         let time = time.saturating_add(offset);
-        (
-            self.first_index_from(time),
-            self.first_index_from(time.saturating_add(range)),
-        )
+        self.first_index_from(time)..self.first_index_from(time.saturating_add(range))
     }
 
     /// Returns the index of the first point at or after `time`, or `count` if there is none.

@@ -23,7 +23,9 @@ use crate::parquet::Row;
 pub use budget::StreamLimit;
 pub use dates::DateReport;
 pub use policy::{HOUR, Policy, PolicyChange, Retention};
-pub use read::{IsCanceled, RESULT_BYTES_MAX, ReadUnit, SelectError, StreamSize, check_canceled};
+pub use read::{
+    IsCanceled, RESULT_BYTES_MAX, ReadUnit, SelectError, StoreSize, StreamSize, check_canceled,
+};
 
 /// The window in which a retried batch is deduplicated.
 const DEDUP_WINDOW: Time = HOUR;

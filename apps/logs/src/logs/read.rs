@@ -244,10 +244,22 @@ impl Logs {
         self.last_line
     }
 
-    /// Returns the number of lines and their uncompressed size in bytes.
-    pub fn size(&self) -> (u64, u64) {
-        (self.lines, self.bytes)
+    /// Returns the amount of stored data.
+    pub fn size(&self) -> StoreSize {
+        StoreSize {
+            lines: self.lines,
+            bytes: self.bytes,
+        }
     }
+}
+
+/// An amount of stored data, ordered by lines and then by bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StoreSize {
+    /// The number of lines.
+    pub lines: u64,
+    /// The uncompressed size of the lines.
+    pub bytes: u64,
 }
 
 /// A part of the store that is read as a unit: either one chunk, or the lines that are not in a

@@ -183,7 +183,10 @@ async fn default_batch_of_a_collector_is_accepted() {
     };
     let response = eventually_async(attempt).await;
     assert_eq!(response, (StatusCode::OK, "{}".to_owned()));
-    assert_eq!(client.service.local_logs().await.unwrap().size().0, 8_192);
+    assert_eq!(
+        client.service.local_logs().await.unwrap().size().lines,
+        8_192
+    );
 }
 
 #[test]

@@ -34,8 +34,10 @@ const FORMAT: &[u8] = b"catalog-2";
 /// that position.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// The index and the term.
-    pub position: (u64, u64),
+    /// The index of the last applied entry.
+    pub index: u64,
+    /// The term of the last applied entry.
+    pub term: u64,
     /// The library's own state.
     pub library: Vec<u8>,
     /// The databases.
@@ -76,9 +78,8 @@ impl Checkpoint {
     }
 
     fn last_persisted(&self) -> (LogId, LibraryState) {
-        let (index, term) = self.position;
         let library = LibraryState(self.library.clone().into());
-        (LogId::new(index, term), library)
+        (LogId::new(self.index, self.term), library)
     }
 }
 
@@ -204,7 +205,7 @@ fn flush((state, obsolete): &Job, dir: &File, databases: &Databases) -> io::Resu
         .values()
         .map(|record| record.id)
         .collect();
-    databases.remove(|id| id <= state.position.0 && !live_ids.contains(&id));
+    databases.remove(|id| id <= state.index && !live_ids.contains(&id));
     for path in obsolete {
         match fs::remove_file(path) {
             // The previous sync may already have removed the file.

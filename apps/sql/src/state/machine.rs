@@ -119,7 +119,7 @@ impl Machine {
             staged: StagedPages::open(directory, flushed.staged)?,
             flusher: Flusher::start(Arc::clone(&databases), &flushed)?,
             _gate: CloseOnDrop(databases.gate()),
-            flushed_index: flushed.position.0,
+            flushed_index: flushed.index,
             unflushed_bytes: 0,
             flushed_activations: 0,
             is_flush_due: false,
@@ -386,7 +386,8 @@ impl DurableStateMachine for Machine {
             || activations >= self.flushed_activations + FLUSH_EVERY_ACTIVATIONS;
         if is_over_threshold || self.is_flush_due {
             let state = Checkpoint {
-                position: (upto.index, upto.term),
+                index: upto.index,
+                term: upto.term,
                 library: library.0.to_vec(),
                 catalog: self.shared.catalog.lock().clone(),
                 staged: self.staged.progress,
