@@ -32,7 +32,7 @@ async fn connections_do_not_use_reserved_file_descriptors() {
             .expect("connection should enter the backlog");
         match timeout(Duration::from_secs(10), port.accept()).await {
             Ok((accepted, _)) => connected.push((client, accepted)),
-            Err(_) => break drop(client),
+            Err(_) => break,
         }
     }
     assert!(connected.len() > 5, "accepted only {}", connected.len());
@@ -44,5 +44,12 @@ async fn connections_do_not_use_reserved_file_descriptors() {
     let client = TcpStream::connect(address)
         .await
         .expect("connection should enter the backlog");
-    while port.accept().await.1 != client.local_addr().expect("client should be connected") {}
+    let expected = client.local_addr().expect("client should be connected");
+    // The connection that timed out above may still be ahead of this one in the backlog. The
+    // deadline is in real time, because the paused clock does not wait for the network.
+    tokio::time::resume();
+    let accept = async { while port.accept().await.1 != expected {} };
+    timeout(Duration::from_secs(120), accept)
+        .await
+        .expect("closing a connection should make room for another one");
 }

@@ -131,3 +131,27 @@ pub fn header_value(headers: &HeaderMap, name: HeaderName) -> Result<&str, HttpE
 fn too_large(max_bytes: usize) -> HttpError {
     HttpError::too_large(format!("request body too large (limit: {max_bytes} bytes)"))
 }
+
+#[cfg(test)]
+mod tests {
+    use axum::response::IntoResponse;
+
+    use super::*;
+    use crate::memory::MemoryBudget;
+
+    fn rejection(body: &[u8]) -> StatusCode {
+        let error = decompress(body, &mut MemoryBudget::new().permit()).unwrap_err();
+        error.into_response().status()
+    }
+
+    #[test]
+    fn snappy_body_is_rejected_by_its_declared_length() {
+        let four_gigabytes = b"\xff\xff\xff\xff\x0f";
+        assert_eq!(rejection(four_gigabytes), StatusCode::PAYLOAD_TOO_LARGE);
+    }
+
+    #[test]
+    fn invalid_snappy_body_is_rejected() {
+        assert_eq!(rejection(b"\x03abc"), StatusCode::BAD_REQUEST);
+    }
+}

@@ -17,6 +17,7 @@ use littleraft_test_support::eventually_async;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
+use tokio_tungstenite::tungstenite::Error as WebSocketError;
 use tower::ServiceExt;
 
 use crate::logs::{HOUR, Retention};
@@ -152,6 +153,16 @@ pub fn texts(response: &Value) -> Vec<String> {
         .flat_map(|stream| stream["values"].as_array());
     let texts = values.flatten().filter_map(|value| value[1].as_str());
     texts.map(str::to_owned).collect()
+}
+
+/// Returns the status with which the server rejected a WebSocket handshake.
+#[track_caller]
+pub fn rejection_status<T>(handshake: Result<T, WebSocketError>) -> u16 {
+    match handshake {
+        Err(WebSocketError::Http(response)) => response.status().as_u16(),
+        Err(error) => panic!("handshake failed without a response: {error}"),
+        Ok(_) => panic!("handshake should be rejected"),
+    }
 }
 
 /// Returns a push body with one line in the stream `{app="..."}`.

@@ -219,7 +219,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::memory::MemoryBudget;
 
     #[test]
     fn json_and_protobuf_decode_identically() {
@@ -278,12 +277,5 @@ mod tests {
             assert!(from_json(body.as_bytes()).is_err(), "{body}");
         }
         assert!(from_protobuf(b"abc").is_err());
-        // The first body declares a length of 4 GB.
-        for body in [&b"\xff\xff\xff\xff\x0f"[..], b"\x03abc"] {
-            assert!(
-                decompress(body, &mut MemoryBudget::new().permit()).is_err(),
-                "{body:?}"
-            );
-        }
     }
 }

@@ -5,7 +5,7 @@ use axum::http::Request;
 use serde_json::{Value, json};
 use tokio_tungstenite::connect_async;
 
-use crate::fixtures::{Client, FORM, line};
+use crate::fixtures::{Client, FORM, line, rejection_status};
 use crate::limit_tests::send_relp;
 use crate::logs::{HOUR, PolicyChange};
 use crate::machine::Command;
@@ -150,7 +150,7 @@ async fn unsent_results_count_toward_the_memory_budget() {
     assert_eq!(client.send_request(request().unwrap()).await.0, 503);
     let address = client.listen().await;
     let url = format!("ws://{address}/loki/api/v1/tail?query=%7B%7D");
-    assert!(connect_async(url).await.is_err());
+    assert_eq!(rejection_status(connect_async(url).await), 503);
     drop(unsent);
     assert_eq!(client.send_request(request().unwrap()).await.0, 200);
 }

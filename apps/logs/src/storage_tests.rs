@@ -183,7 +183,7 @@ fn snapshot_transfers_chunks_and_new_lines() {
     );
 
     let truncated = lagging.restore(&mut &bytes[..bytes.len() - 1]);
-    assert!(truncated.is_err());
+    assert_eq!(truncated.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
     lagging
         .restore(&mut &bytes[..])
         .expect("snapshot should be intact");
@@ -207,7 +207,8 @@ fn failed_restore_removes_its_files() {
     push(&mut other, 1, 10_000);
     commit(&mut other, 1);
     let before = chunks(&disk);
-    assert!(other.restore(&mut &bytes[..bytes.len() - 1]).is_err());
+    let truncated = other.restore(&mut &bytes[..bytes.len() - 1]);
+    assert_eq!(truncated.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
     assert_eq!(chunks(&disk), before);
 }
 
@@ -301,13 +302,13 @@ fn undecodable_command_pauses_applying() {
 #[test]
 fn io_errors_are_not_reported_as_corruption() {
     let dir = tempfile::tempdir().unwrap();
-    let open =
-        || Machine::create(dir.path()).map_err(|error| error.kind() == io::ErrorKind::InvalidData);
+    let open = || Machine::create(dir.path()).map_err(|error| error.kind());
     let machine = open().unwrap();
-    assert!(matches!(open(), Err(false)), "locked");
+    let locked = open().map(drop).expect_err("directory should be locked");
+    assert_ne!(locked, io::ErrorKind::InvalidData);
     drop(machine);
     fs::write(dir.path().join("state"), "not what was written").unwrap();
-    assert!(matches!(open(), Err(true)));
+    assert_eq!(open().err(), Some(io::ErrorKind::InvalidData));
 }
 
 #[test]

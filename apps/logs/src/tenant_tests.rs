@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use tokio_tungstenite::connect_async;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
-use crate::fixtures::{Client, line};
+use crate::fixtures::{Client, line, rejection_status};
 use crate::line::LABELS_BYTES_MAX;
 use crate::tenant::Tenants;
 use crate::users::Users;
@@ -206,7 +206,7 @@ async fn tail_follows_one_tenant() {
         let labels: Vec<_> = streams.iter().map(stored_labels).collect();
         assert_eq!(labels, [json!({ "app": app })]);
     }
-    assert!(connect("a|b").await.is_err());
+    assert_eq!(rejection_status(connect("a|b").await), 400);
 }
 
 #[tokio::test]

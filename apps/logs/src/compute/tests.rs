@@ -292,7 +292,10 @@ fn excessive_queries_are_rejected() {
         // The sum does not create a series per line.
         ("sum(count_over_time({}[1m]))", true),
     ] {
-        let counted = run(&logs, query, eval_times);
-        assert_eq!(counted.is_ok(), is_allowed, "{query}");
+        match run(&logs, query, eval_times) {
+            Ok(_) => assert!(is_allowed, "{query}"),
+            Err(EvalError::Limit(_)) => assert!(!is_allowed, "{query}"),
+            Err(error) => panic!("{query}: {error}"),
+        }
     }
 }

@@ -271,7 +271,7 @@ async fn invalid_utf8_loses_no_line_in_any_format() {
         body[index + 3] = 0xe9;
         body
     };
-    for format in 0..4 {
+    for format in ["OTLP JSON", "OTLP protobuf", "Loki JSON", "Loki protobuf"] {
         let client = Client::new();
         let texts = ["valid", "caf?"];
         let now = client.service.time();
@@ -287,9 +287,9 @@ async fn invalid_utf8_loses_no_line_in_any_format() {
         let binary = "application/x-protobuf";
         let loki = latin1(loki.to_string().into());
         let (status, response) = match format {
-            0 => export(&client, json, "", &latin1(otlp)).await,
-            1 => export(&client, binary, "", &latin1(protobuf(&otlp))).await,
-            2 => client.post("push", &[("content-type", json)], &loki).await,
+            "OTLP JSON" => export(&client, json, "", &latin1(otlp)).await,
+            "OTLP protobuf" => export(&client, binary, "", &latin1(protobuf(&otlp))).await,
+            "Loki JSON" => client.post("push", &[("content-type", json)], &loki).await,
             _ => {
                 client
                     .post("push", &[("content-type", binary)], &snappy.unwrap())

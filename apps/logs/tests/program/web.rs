@@ -30,5 +30,6 @@ fn invalid_relp_connections_do_not_flood_the_log() {
     for _ in 0..20 {
         assert_eq!(logs.status("1 syslog no-length", &[]), None);
     }
-    assert!(logs.log().matches("invalid RELP frame").count() <= 1);
+    logs.await_log("invalid RELP frame");
+    assert_eq!(logs.log().matches("invalid RELP frame").count(), 1);
 }
