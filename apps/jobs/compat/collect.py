@@ -4,7 +4,6 @@ killed. Each time, the next collector must return the correct total.
 """
 
 import contextlib
-import itertools
 import multiprocessing
 import os
 import pathlib
@@ -24,9 +23,17 @@ NUMBERS = [3, 5, 7]
 TOTAL = 83
 ATTEMPTS = 1200
 
-readme = pathlib.Path("jobs/README.md").read_text()
-recipe = {}
-exec(next(block for block in readme.split("```") if "def collect" in block).removeprefix("python"), recipe)  # noqa: S102 (our own README)
+
+def load_recipe():
+    """Returns the functions that the README's code sample defines, by name."""
+    blocks = pathlib.Path("jobs/README.md").read_text().split("```")
+    [sample] = [block for block in blocks if "def collect" in block]
+    functions = {}
+    exec(sample.removeprefix("python"), functions)  # noqa: S102 (our own README)
+    return functions
+
+
+recipe = load_recipe()
 
 
 class CrashingClient:
@@ -48,10 +55,13 @@ class CrashingClient:
 def retry(function, *arguments):
     """Calls `function` with a new connection until it succeeds, or has failed `ATTEMPTS` times."""
     for _ in range(ATTEMPTS):
-        with contextlib.suppress(OSError, greenstalk.Error), greenstalk.Client(PROXY) as client:
-            return function(client, *arguments)
+        try:
+            with greenstalk.Client(PROXY) as client:
+                return function(client, *arguments)
+        except (OSError, greenstalk.Error) as error:
+            last_error = error
         time.sleep(0.1)
-    raise AssertionError(f"{function.__name__} has failed {ATTEMPTS} times")
+    raise AssertionError(f"{function.__name__} has failed {ATTEMPTS} times") from last_error
 
 
 def await_stats(**expected):
@@ -99,16 +109,18 @@ def kill_replica(cluster):
     def collect():
         assert retry(recipe["collect"], len(NUMBERS)) == TOTAL
 
-    def has_collector(port):
-        with greenstalk.Client(("127.0.0.1", port)) as client:
-            return client.stats_tube("results")["current-waiting"] > 0
+    def replica_of_collector():
+        for replica, port in enumerate(cluster.ports(), 1):
+            with greenstalk.Client(("127.0.0.1", port)) as client:
+                if client.stats_tube("results")["current-waiting"] > 0:
+                    return replica
+        return None
 
     retry(recipe["submit"], NUMBERS[:-1])
     await_results(len(NUMBERS) - 1)
     collector = start(collect)
     await_stats(ready=0, reserved=len(NUMBERS) - 1)
-    replicas = itertools.cycle(enumerate(cluster.ports(), 1))
-    cluster.kill(next(replica for replica, port in replicas if has_collector(port)))
+    cluster.kill(until(replica_of_collector, seconds=180))
     retry(recipe["submit"], NUMBERS)
     collector.join()
     assert collector.exitcode == 0
@@ -123,7 +135,9 @@ def main():
         proxy = subprocess.Popen(["haproxy", "-q", "-f", "jobs/compat/haproxy.cfg"], env=environment)
         cleanup.callback(proxy.kill)
         cleanup.callback(start(lambda: retry(recipe["work"])).kill)
-        kills = next(requests for requests in itertools.count(1) if not kill_collector(requests)) - 1
+        kills = 0
+        while kill_collector(requests=kills + 1):
+            kills += 1
         kill_replica(cluster)
         print(f"killed {kills} collectors and one replica; all totals are correct")
 

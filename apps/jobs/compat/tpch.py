@@ -3,6 +3,7 @@ is paused beyond its time to run, and the queue's leader is killed five times. T
 equal that of a single process.
 """
 
+import contextlib
 import decimal
 import itertools
 import json
@@ -18,10 +19,14 @@ import duckdb
 import greenstalk
 
 sys.path.append("compat")
-from replicas import Cluster
+from replicas import Cluster, until
 
 PARTS = 32
 WORKERS = 4
+LEADER_KILLS = 5
+RESULTS_PER_LEADER_KILL = 10
+# A timeout in seconds that only detects a hang.
+TIMEOUT = 180
 # The time to run (TTR) of a task, in seconds. Workers hold each task for one second, so that tasks
 # are in progress when a process is killed.
 TIME_TO_RUN = 4
@@ -43,12 +48,12 @@ def run(query, files):
     return [[row[0], *map(str, row[1:])] for row in duckdb.sql(QUERIES[query].format(files=files)).fetchall()]
 
 
-def connections(ports):
+def connections(ports, watch="chunks"):
     """Yields connections to the replicas in round-robin order."""
     for port in itertools.cycle(ports):
         try:
-            yield greenstalk.Client(("127.0.0.1", port), use="results", watch="chunks")
-        except OSError:
+            yield greenstalk.Client(("127.0.0.1", port), use="results", watch=watch)
+        except (OSError, greenstalk.Error):
             time.sleep(0.1)
 
 
@@ -64,7 +69,7 @@ def work(ports):
             time.sleep(HOLD)
             client.put(json.dumps([job.body, rows]))
             client.delete(job)
-            print("waits", flush=True)
+            print("waiting", flush=True)
         except (OSError, greenstalk.Error):
             client = next(clients)
 
@@ -76,15 +81,15 @@ class Worker:
         ports = ports[number % 3 :] + ports[: number % 3]
         command = [sys.executable, __file__, "work", *map(str, ports)]
         self.process = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
-        self.state = "starts"
+        self.state = "starting"
         threading.Thread(target=self._read, daemon=True).start()
 
     def _read(self):
         for line in self.process.stdout:
             self.state = line.strip()
 
-    def send(self, signal):
-        self.process.send_signal(signal)
+    def send(self, signum):
+        self.process.send_signal(signum)
 
 
 class Progress:
@@ -95,6 +100,7 @@ class Progress:
         self.results = {}
         self.killed = 0
         self.repeated = 0
+        self.finished = threading.Event()
 
     def is_complete(self):
         return len(self.results) == PARTS * len(QUERIES)
@@ -110,7 +116,7 @@ class Progress:
 
     def keep_drawing(self):
         """Redraws continuously on a terminal. Otherwise, prints only the final state."""
-        while not self.is_complete():
+        while not self.finished.is_set():
             height = self.draw() if sys.stdout.isatty() else 0
             time.sleep(0.2)
             if height:
@@ -119,14 +125,13 @@ class Progress:
 
 
 def kill_workers(progress, ports):
-    """Pauses the first worker beyond its time to run, and kills the others in turn."""
-    time.sleep(2)
+    """Pauses the first worker during a task, beyond its time to run. Kills the others in turn."""
     paused = progress.workers[0]
+    until(lambda: paused.state.startswith("query"), TIMEOUT)
     paused.send(signal.SIGSTOP)
     paused.state = "paused"
     for turn in itertools.count(1):
-        time.sleep(2)
-        if progress.is_complete():
+        if progress.finished.wait(2):
             return
         if turn == 4:
             paused.send(signal.SIGCONT)
@@ -136,21 +141,28 @@ def kill_workers(progress, ports):
         progress.workers[number] = Worker(ports, number)
 
 
-def kill_leaders(progress, clients):
-    client = next(clients)
-    while progress.cluster.kills < 5:
-        time.sleep(1)
-        try:
-            progress.cluster.kill(int(client.stats()["leader"]))
-        except (OSError, greenstalk.Error, ValueError):
-            client = next(clients)
+def kill_leader(cluster):
+    clients = connections(cluster.ports())
+
+    def leader():
+        with contextlib.suppress(greenstalk.Error), next(clients) as client:
+            replica = client.stats()["leader"]
+            return None if replica == "none" else int(replica)
+        return None
+
+    cluster.kill(until(leader, TIMEOUT))
 
 
-def collect(progress, clients):
+def collect(progress):
+    """Collects the results. Leader kills depend on the number of results, so that all of them occur
+    during the computation.
+    """
+    cluster = progress.cluster
+    clients = connections(cluster.ports(), watch="results")
     client = next(clients)
-    client.watch("results")
-    client.ignore("chunks")
     while not progress.is_complete():
+        if cluster.kills < min(LEADER_KILLS, len(progress.results) // RESULTS_PER_LEADER_KILL):
+            kill_leader(cluster)
         try:
             job = client.reserve()
             chunk, rows = json.loads(job.body)
@@ -159,8 +171,6 @@ def collect(progress, clients):
             client.delete(job)
         except (OSError, greenstalk.Error):
             client = next(clients)
-            client.watch("results")
-            client.ignore("chunks")
 
 
 def add_up(results):
@@ -180,8 +190,7 @@ def main():
         tpchgen = pathlib.Path(sys.executable).parent / "tpchgen-cli"
         options = ["--scale-factor=1", "--tables=lineitem", f"--parts={PARTS}", f"--output-dir={directory}"]
         subprocess.run([tpchgen, "parquet", *options], check=True)
-        clients = connections(cluster.ports())
-        client = next(clients)
+        client = next(connections(cluster.ports()))
         client.use("chunks")
         chunks = [(query, str(file)) for query in QUERIES for file in sorted(pathlib.Path(directory).rglob("*.parquet"))]
         for chunk in chunks:
@@ -189,21 +198,24 @@ def main():
 
         workers = [Worker(cluster.ports(), number) for number in range(WORKERS)]
         progress = Progress(cluster, workers)
-        tasks = [
+        threads = [
             threading.Thread(target=kill_workers, args=[progress, cluster.ports()]),
-            threading.Thread(target=kill_leaders, args=[progress, clients]),
-            threading.Thread(target=collect, args=[progress, connections(cluster.ports())]),
+            threading.Thread(target=progress.keep_drawing),
         ]
-        for task in tasks:
-            task.start()
-        progress.keep_drawing()
-        for task in tasks:
-            task.join()
-        for worker in progress.workers:
-            worker.send(signal.SIGKILL)
+        for thread in threads:
+            thread.start()
+        try:
+            collect(progress)
+        finally:
+            progress.finished.set()
+            for thread in threads:
+                thread.join()
+            for worker in progress.workers:
+                worker.send(signal.SIGKILL)
 
-        alone = {json.dumps([query, "all"]): run(query, f"{directory}/**/*.parquet") for query in QUERIES}
-        assert add_up(progress.results) == add_up(alone), "the sums differ"
+        expected = {json.dumps([query, "all"]): run(query, f"{directory}/**/*.parquet") for query in QUERIES}
+        assert add_up(progress.results) == add_up(expected), "the sums differ"
+        assert cluster.kills == LEADER_KILLS and progress.killed > 0, "the faults were not injected"
         print(f"the sums match a single-process run; {progress.repeated} duplicate results were ignored")
 
 
