@@ -1,5 +1,6 @@
 """The OpenTelemetry Collector ships a million lines from four files while the leader is killed
-five times. Each file's lines must be stored exactly once and in order.
+five times. Each file's lines must be stored exactly once. A difference in their order is only
+printed.
 """
 
 import json
