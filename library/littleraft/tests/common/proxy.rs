@@ -1,12 +1,16 @@
-//! A TCP proxy that counts forwarded bytes and can break its connections.
+//! A TCP proxy that counts forwarded bytes and can throttle or break its connections.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use parking_lot::Mutex;
+
+/// The delay per byte of a throttled connection, which allows 50 kB/s.
+const THROTTLE_DELAY: Duration = Duration::from_micros(20);
 
 /// A proxy that listens on one address and forwards connections to another.
 pub struct Proxy {
@@ -17,6 +21,8 @@ pub struct Proxy {
 struct Shared {
     target: String,
     forwarded_bytes: AtomicU64,
+    /// The number of forwarded bytes after which connections are throttled.
+    throttle_after: Mutex<Option<u64>>,
     is_cut: AtomicBool,
     is_dropped: AtomicBool,
     connections: Mutex<Vec<TcpStream>>,
@@ -28,6 +34,7 @@ impl Proxy {
         let shared = Arc::new(Shared {
             target: target.to_owned(),
             forwarded_bytes: AtomicU64::new(0),
+            throttle_after: Mutex::default(),
             is_cut: AtomicBool::new(false),
             is_dropped: AtomicBool::new(false),
             connections: Mutex::default(),
@@ -52,13 +59,20 @@ impl Proxy {
         self.shared.forwarded_bytes.load(Ordering::SeqCst)
     }
 
+    /// Throttles the traffic to the target once `bytes` have been forwarded.
+    pub fn throttle_after(&self, bytes: u64) {
+        *self.shared.throttle_after.lock() = Some(bytes);
+    }
+
     /// Breaks all current and future connections.
     pub fn cut(&self) {
         self.shared.is_cut.store(true, Ordering::SeqCst);
         self.shared.close_all();
     }
 
+    /// Accepts connections again, and stops throttling.
     pub fn heal(&self) {
+        *self.shared.throttle_after.lock() = None;
         self.shared.is_cut.store(false, Ordering::SeqCst);
     }
 }
@@ -104,8 +118,13 @@ impl Shared {
                 break;
             }
             if is_counted {
-                self.forwarded_bytes
+                let before = self
+                    .forwarded_bytes
                     .fetch_add(count as u64, Ordering::SeqCst);
+                let limit = *self.throttle_after.lock();
+                if limit.is_some_and(|limit| before >= limit) {
+                    thread::sleep(THROTTLE_DELAY * count as u32);
+                }
             }
         }
         // This fails if the connection is already closed.

@@ -27,6 +27,8 @@ impl ProxiedCluster {
     pub fn new() -> Self {
         let hosts = Hosts::tcp();
         let proxy = Proxy::new(hosts.address(STRAGGLER), hosts.address(BEHIND_PROXY));
+        // Slow down the end of the snapshot, so that `interrupt_transfer` has many seconds to act.
+        proxy.throttle_after(STATE_BYTES * 13 / 16);
         Self { proxy, hosts }
     }
 
@@ -64,7 +66,7 @@ impl ProxiedCluster {
     /// Breaks the lagging replica's connections once it has stored 75% of a snapshot from one of
     /// the `senders`. Returns the number of bytes transferred so far.
     pub fn interrupt_transfer<M: RawStateMachine>(&self, senders: &[Replica<M>]) -> u64 {
-        until_some("most of the snapshot is stored", || {
+        let follower = until_some("most of the snapshot is stored", || {
             let followers = senders.iter().flat_map(|sender| sender.status().followers);
             followers
                 .filter(|follower| follower.id.0 == STRAGGLER)
@@ -73,6 +75,7 @@ impl ProxiedCluster {
                 })
         });
         self.proxy.cut();
+        assert_eq!(follower.durable, 0, "the transfer finished before the cut");
         self.proxy.forwarded_bytes()
     }
 
@@ -98,7 +101,8 @@ pub fn start_compacted_pair(cluster: &ProxiedCluster) -> [Replica<Journal>; 2] {
     for count in 1..=COMMANDS as usize {
         let command = format!("{count} {padding}");
         assert_eq!(wait(pair[0].propose(command.into())), Ok(count));
-        // The second snapshot compacts the log, so a third one implies that this has happened.
+        // Take three snapshots. The second triggers compaction, and waiting for the third ensures
+        // that it has finished.
         for replica in pair.iter().filter(|_| count % 20 == 0) {
             let length = wait(replica.read(|journal| journal.commands.len()));
             assert_eq!(length, Ok(count));

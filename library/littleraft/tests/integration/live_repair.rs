@@ -402,7 +402,8 @@ fn status_waiter_survives_a_repair_and_sees_rising_revisions() {
     assert_eq!(wait(cluster.third().stop()), Ok(()));
     let last = wait(stopped).expect("condition should hold");
     assert_eq!(last.stopped, Some(StopReason::Requested));
-    assert!(seen.lock().is_sorted());
+    let seen = seen.lock();
+    assert!(seen.is_sorted() && seen.first() < seen.last(), "{seen:?}");
 }
 
 #[test]
