@@ -30,18 +30,24 @@ fn pair_with_proxy() -> (Endpoint, Endpoint, Arc<AtomicUsize>) {
     thread::spawn(move || {
         for client in proxy.incoming().flatten() {
             if let Ok(server) = TcpStream::connect(&target) {
-                forward(
-                    client.try_clone().unwrap(),
-                    server.try_clone().unwrap(),
-                    shared.clone(),
-                );
-                forward(server, client, shared.clone());
+                bridge(&client, &server, &shared);
             }
         }
     });
     one.send(&two.address, read(1, 2, 1));
     two.recorder.wait_messages(1);
     (one, two, epoch)
+}
+
+/// Forwards data in both directions.
+fn bridge(client: &TcpStream, server: &TcpStream, epoch: &Arc<AtomicUsize>) {
+    for (from, to) in [(client, server), (server, client)] {
+        forward(
+            from.try_clone().unwrap(),
+            to.try_clone().unwrap(),
+            epoch.clone(),
+        );
+    }
 }
 
 fn forward(mut from: TcpStream, mut to: TcpStream, epoch: Arc<AtomicUsize>) {
@@ -101,12 +107,7 @@ fn refused_connection_indicates_a_crash_only_after_the_peer_has_disconnected() {
     drop(proxy);
     for client in &connections {
         let server = TcpStream::connect(&two.address).unwrap();
-        forward(
-            client.try_clone().unwrap(),
-            server.try_clone().unwrap(),
-            Arc::default(),
-        );
-        forward(server, client.try_clone().unwrap(), Arc::default());
+        bridge(client, &server, &Arc::default());
     }
     until("a message arrives", || {
         one.send(&address, read(1, 2, 1));

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use std::{fs, mem};
 
+use bytes::{Buf, BufMut};
 use littleraft::config::Config;
 use littleraft::disk::MemoryDisk;
 use littleraft::error::{ReadError, StartError, StopReason, StorageError, Unavailable};
@@ -70,19 +71,20 @@ impl Tally {
         );
         assert!(dir.is_dir());
         let file = dir.join("tally");
-        let bytes = if file.exists() {
-            fs::read(&file)?
+        let (count, committed) = if file.exists() {
+            let mut contents = Bytes::from(fs::read(&file)?);
+            let count = contents.get_u64_le();
+            let position = LogId {
+                term: contents.get_u64_le(),
+                index: contents.get_u64_le(),
+            };
+            (count, (position, LibraryState(contents)))
         } else {
-            vec![0; 24]
-        };
-        let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("8 bytes"));
-        let position = LogId {
-            term: number(8),
-            index: number(16),
+            (0, (LogId::default(), LibraryState::default()))
         };
         Ok(Self {
-            count: number(0),
-            committed: (position, LibraryState(bytes[24..].to_vec().into())),
+            count,
+            committed,
             fault: Fault::None,
             file,
             probe: probe.clone(),
@@ -145,8 +147,12 @@ impl DurableStateMachine for Tally {
         if self.fault == Fault::CorruptCommit {
             return Err(corrupt());
         }
-        let numbers = [self.count, position.term, position.index].map(u64::to_le_bytes);
-        fs::write(&self.file, [numbers.as_flattened(), &library.0].concat())?;
+        let mut contents = Vec::<u8>::new();
+        contents.put_u64_le(self.count);
+        contents.put_u64_le(position.term);
+        contents.put_u64_le(position.index);
+        contents.put_slice(&library.0);
+        fs::write(&self.file, contents)?;
         self.committed = (position, library.clone());
         Ok(())
     }
@@ -169,6 +175,11 @@ fn short_log(change: fn(&mut Config)) -> Config {
     })
 }
 
+/// Proposes a command until it succeeds.
+fn propose_on(replica: &Replica<Tally>, command: &'static str) {
+    until_some("a commit", || wait(replica.propose(command.into())).ok());
+}
+
 type Adjust = Box<dyn Fn(u64, Builder<Tally>) -> Builder<Tally>>;
 
 /// A cluster of three replicas. The tests use `probe` to inject faults into the third replica.
@@ -185,15 +196,15 @@ impl TallyCluster {
     }
 
     fn with(adjust: impl Fn(u64, Builder<Tally>) -> Builder<Tally> + 'static) -> Self {
-        Self::create(Box::new(adjust), Hosts::new())
+        Self::on_hosts(Box::new(adjust), Hosts::new())
     }
 
     /// Starts the replicas on threads, with TCP.
     fn on_threads() -> Self {
-        Self::create(Box::new(|_, builder| builder), Hosts::tcp())
+        Self::on_hosts(Box::new(|_, builder| builder), Hosts::tcp())
     }
 
-    fn create(adjust: Adjust, hosts: Hosts) -> Self {
+    fn on_hosts(adjust: Adjust, hosts: Hosts) -> Self {
         let mut cluster = Self {
             replicas: Vec::new(),
             probe: Arc::default(),
@@ -222,9 +233,7 @@ impl TallyCluster {
     }
 
     fn propose(&self, command: &'static str) {
-        until_some("a commit", || {
-            wait(self.replicas[0].propose(command.into())).ok()
-        });
+        propose_on(&self.replicas[0], command);
     }
 
     fn inject(&self, fault: Fault) {
@@ -254,6 +263,16 @@ impl TallyCluster {
         repair.expect("status should show the repair").cause
     }
 
+    /// Waits until the third replica stops, and returns the reason.
+    fn await_stop(&self) -> StopReason {
+        until_some("the stop", || self.third().status().stopped)
+    }
+
+    fn report_bad_page(&self) {
+        self.third()
+            .report_corruption(|_| Err(io::Error::new(ErrorKind::InvalidData, "bad page")));
+    }
+
     /// Compacts the log of the third replica.
     fn compact(&self) {
         until_some("the log is compacted", || {
@@ -272,13 +291,12 @@ impl TallyCluster {
     /// stopped.
     fn begin_blocked_repair(&self) {
         stop(self.replicas[..2].to_vec());
-        self.third()
-            .report_corruption(|_| Err(io::Error::new(ErrorKind::InvalidData, "bad page")));
+        self.report_bad_page();
         wait(self.third().status_when(|status| status.repair.is_some()))
             .expect("replica should not stop");
     }
 
-    /// Truncates the active segment.
+    /// Truncates the third replica's first segment at the first command.
     fn corrupt_log(&self) {
         let (path, at) = self.first_command();
         let file = fs::File::options().write(true).open(path).unwrap();
@@ -286,7 +304,7 @@ impl TallyCluster {
     }
 
     /// Returns the third replica's first segment, and the offset of the first command in it.
-    fn first_command(&self) -> (std::path::PathBuf, u64) {
+    fn first_command(&self) -> (PathBuf, u64) {
         let path = self.hosts.data(3).join("0000000000000001.wal");
         let bytes = fs::read(&path).unwrap();
         let at = bytes
@@ -315,9 +333,7 @@ fn corrupt_state_is_repaired_behind_the_same_handle() {
             !stale_file.exists(),
             "the whole directory should be moved aside"
         );
-        until_some("a commit", || {
-            wait(cluster.third().propose("more".into())).ok()
-        });
+        propose_on(cluster.third(), "more");
     }
 }
 
@@ -335,15 +351,21 @@ fn corrupt_log_is_repaired_behind_the_same_handle() {
     );
 }
 
+#[derive(Default)]
+struct TransportCounts {
+    started: AtomicU64,
+    dropped: AtomicU64,
+}
+
 /// A custom transport that counts its starts and drops.
 struct Counted<C> {
     cluster: C,
-    probe: Arc<Probe>,
+    counts: Arc<TransportCounts>,
 }
 
 impl<C: Cluster> Cluster for Counted<C> {
     fn start(&mut self, inbox: Inbox) -> io::Result<()> {
-        self.probe.opened.fetch_add(1, Ordering::SeqCst);
+        self.counts.started.fetch_add(1, Ordering::SeqCst);
         self.cluster.start(inbox)
     }
 
@@ -358,31 +380,29 @@ impl<C: Cluster> Cluster for Counted<C> {
 
 impl<C> Drop for Counted<C> {
     fn drop(&mut self) {
-        self.probe.dropped.fetch_add(1, Ordering::SeqCst);
+        self.counts.dropped.fetch_add(1, Ordering::SeqCst);
     }
 }
 
 #[test]
 fn repair_reuses_custom_transport() {
     let hub = MemoryCluster::new();
-    let transports = Arc::<Probe>::default();
-    let probe = transports.clone();
+    let transports = Arc::<TransportCounts>::default();
+    let shared = transports.clone();
     let cluster = TallyCluster::with(move |id, builder| {
         let cluster = hub.link(id);
-        let probe = probe.clone();
-        builder.cluster(Counted { cluster, probe })
+        let counts = shared.clone();
+        builder.cluster(Counted { cluster, counts })
     });
     cluster.corrupt_log();
     assert!(cluster.await_repair().contains("is corrupt at byte"));
     let counts =
-        || [&transports.opened, &transports.dropped].map(|counter| counter.load(Ordering::SeqCst));
+        || [&transports.started, &transports.dropped].map(|counter| counter.load(Ordering::SeqCst));
     assert_eq!(counts(), [3, 0]);
 
     // The repaired replica's vote counts again.
     stop([cluster.replicas[0].clone()]);
-    until_some("a commit", || {
-        wait(cluster.third().propose("more".into())).ok()
-    });
+    propose_on(cluster.third(), "more");
     assert_eq!(wait(cluster.third().stop()), Ok(()));
     assert_eq!(counts(), [3, 2]);
 }
@@ -510,7 +530,7 @@ fn failed_restart_stops_the_replica() {
     let cluster = TallyCluster::new();
     *cluster.probe.open_error.lock() = Some(io::Error::other("no disk"));
     cluster.inject(Fault::CorruptApply);
-    let reason = until_some("the stop", || cluster.third().status().stopped);
+    let reason = cluster.await_stop();
     let expected = StopReason::StartFailed {
         error: "no disk".into(),
         is_corrupt: false,
@@ -523,7 +543,7 @@ fn failed_restart_stops_the_replica() {
 fn panic_is_not_repaired() {
     let cluster = TallyCluster::new();
     cluster.inject(Fault::Panic);
-    let reason = until_some("the stop", || cluster.third().status().stopped);
+    let reason = cluster.await_stop();
     assert!(matches!(reason, StopReason::Command { .. }), "{reason}");
     assert_eq!(cluster.third().status().repair, None);
 }
@@ -534,10 +554,8 @@ fn corruption_stops_replica_if_repair_is_not_allowed() {
         builder.config(short_log(|config| config.repairs_per_day = 0))
     });
     let assert_stops = |cluster: &TallyCluster| {
-        cluster
-            .third()
-            .report_corruption(|_| Err(io::Error::new(ErrorKind::InvalidData, "bad page")));
-        let reason = until_some("the stop", || cluster.third().status().stopped);
+        cluster.report_bad_page();
+        let reason = cluster.await_stop();
         assert_eq!(reason, StopReason::CorruptState("bad page".into()));
         assert!(cluster.hosts.state(3).join("tally").exists());
     };
@@ -573,7 +591,7 @@ fn diverged_replica_stops_until_it_is_wiped() {
         }))
     });
     cluster.inject(Fault::Diverge);
-    let reason = until_some("the stop", || cluster.third().status().stopped);
+    let reason = cluster.await_stop();
     assert!(matches!(reason, StopReason::Diverged { .. }), "{reason}");
     assert!(
         reason
@@ -605,7 +623,7 @@ fn diverged_replica_stops_until_it_is_wiped() {
 }
 
 #[test]
-fn state_that_is_lost_after_its_log_is_repaired() {
+fn replica_recovers_after_losing_log_then_state() {
     let mut cluster = TallyCluster::new();
     // After a clean stop, the state is durable.
     stop(cluster.replicas.drain(..));
@@ -634,7 +652,7 @@ fn corrupt_applied_entry_is_dropped_at_startup_without_peers() {
     stop(cluster.replicas.clone());
     let (file, offset) = cluster.first_command();
     crate::common::overwrite(&file, offset, b"?");
-    // A member that had lost its vote could not form a quorum with only one other member.
+    // Only replicas 1 and 3 run, so the read succeeds only if replica 3 still votes.
     cluster.replicas = vec![cluster.start(3).unwrap(), cluster.start(1).unwrap()];
     let read = || wait(cluster.replicas[0].read(|tally| tally.count)).ok();
     assert_eq!(until_some("a read", read), count);
@@ -649,7 +667,7 @@ fn leader_with_an_unreadable_state_transfers_leadership_and_is_repaired() {
     stop([cluster.replicas[0].clone()]);
     cluster.hosts.delete_data(1);
     cluster.replicas[0] = cluster.start(1).unwrap();
-    // A repair before the wiped member has caught up could never complete.
+    // Replica 3 must delay its repair until replica 1 has caught up, or the cluster loses quorum.
     assert_eq!(cluster.await_repair(), "bad checksum; page 7");
     assert_eq!(cluster.probe.opened.load(Ordering::SeqCst), 2);
 }
