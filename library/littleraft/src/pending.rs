@@ -99,7 +99,7 @@ impl<T, E> Pending<T, E> {
 
     pub(crate) fn failed(error: E) -> Self {
         let slot = Arc::new(Slot::new());
-        slot.end(|_| Err(error));
+        slot.complete(|_| Err(error));
         Self { slot, owned: None }
     }
 }
@@ -186,7 +186,7 @@ impl<T, E: RequestError> Responder<T, E> {
         if let Some(mut permit) = self.permit.take() {
             permit.has_succeeded = result.is_ok() && !self.slot.has_ended();
         }
-        self.slot.end(|_| result);
+        self.slot.complete(|_| result);
     }
 }
 
@@ -196,7 +196,7 @@ impl<T, E: RequestError> Drop for Responder<T, E> {
             return;
         }
         let is_stopped = self.permit.take().is_none_or(|permit| permit.is_closed());
-        self.slot.end(|timeout_error| {
+        self.slot.complete(|timeout_error| {
             Err(E::from_failure(match timeout_error {
                 Failure::Unknown(_) => Failure::Unknown(UnknownCause::Stopped),
                 Failure::Unavailable(_) if is_stopped => Unavailable::Stopped.into(),
@@ -230,7 +230,7 @@ impl<T: Send, E: RequestError> AnyRequest for Slot<Result<T, E>> {
     }
 
     fn time_out(&self, no_leader: &Unavailable) {
-        self.end(|timeout_error| {
+        self.complete(|timeout_error| {
             Err(E::from_failure(match timeout_error {
                 Failure::Unavailable(Unavailable::NoLeader) => no_leader.clone().into(),
                 other => other.clone(),
@@ -239,7 +239,7 @@ impl<T: Send, E: RequestError> AnyRequest for Slot<Result<T, E>> {
     }
 
     fn reject(&self, cause: Unavailable) {
-        self.end(|_| Err(E::from_failure(cause.into())));
+        self.complete(|_| Err(E::from_failure(cause.into())));
     }
 
     fn is_over(&self) -> bool {
@@ -288,7 +288,7 @@ impl<V> Slot<V> {
     }
 
     /// Stores the result, which may depend on the timeout error. Only the first result counts.
-    fn end(&self, result: impl FnOnce(&Failure) -> V) {
+    fn complete(&self, result: impl FnOnce(&Failure) -> V) {
         let mut state = self.lock();
         if self.has_ended() {
             return;

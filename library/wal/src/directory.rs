@@ -36,7 +36,7 @@ pub(crate) fn lock(dir: Dir<'_>) -> Result<Box<dyn DiskLock>, Error> {
 
 /// Creates the files of a new data directory. The caller marks its identity as complete.
 pub(crate) fn create(dir: Dir<'_>, options: &Options, identity: &Identity) -> Result<(), IoError> {
-    identity::begin(dir, identity)?;
+    identity::mark_incomplete(dir, identity)?;
     let listed = start_log(dir, identity, FIRST_SEGMENT, options.first_bytes(), &[])?;
     Manifest::create(dir, identity.directory_id, listed)
 }

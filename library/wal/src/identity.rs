@@ -60,7 +60,7 @@ pub(crate) fn store(dir: Dir<'_>, identity: &Identity) -> Result<(), IoError> {
 }
 
 /// Records that the directory is being created, which starts over after a crash.
-pub(crate) fn begin(dir: Dir<'_>, identity: &Identity) -> Result<(), IoError> {
+pub(crate) fn mark_incomplete(dir: Dir<'_>, identity: &Identity) -> Result<(), IoError> {
     write(dir, *identity, false)
 }
 

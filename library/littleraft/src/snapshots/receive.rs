@@ -119,7 +119,7 @@ impl SnapshotReceiver {
                 }
                 None => {
                     suspend(current.take()).await;
-                    self.begin(chunk, name)?
+                    self.start_transfer(chunk, name)?
                 }
             };
         if chunk.offset == partial.length {
@@ -134,7 +134,7 @@ impl SnapshotReceiver {
     }
 
     /// Starts a transfer, or resumes it from a file with a part of the same snapshot.
-    fn begin(&self, chunk: &InstallSnapshot, name: String) -> io::Result<Partial> {
+    fn start_transfer(&self, chunk: &InstallSnapshot, name: String) -> io::Result<Partial> {
         let base = chunk.base.clone();
         let (length, sink) = if let Some(stager) = &self.stager {
             (0, self.start_stager(stager.clone(), base.position)?)

@@ -8,7 +8,7 @@ use std::task::{Wake, Waker};
 use futures_util::FutureExt;
 use littleraft_core::{Apply, Entry, HardState, LogId, SnapshotMeta, Write};
 
-use super::fixture::{Store, WorkerEnv, command, first_membership, outcome, snapshot_at};
+use super::fixture::{Store, WorkerEnv, command, initial_snapshot_meta, outcome, snapshot_at};
 use crate::Pending;
 use crate::apply::waiter::Waiter;
 use crate::apply::{ApplyWork, StateRead};
@@ -181,7 +181,7 @@ impl Stager for UnusedStager {
 #[test]
 fn crash_between_installing_a_snapshot_and_resetting_the_log_is_not_corruption() {
     let mut env = WorkerEnv::new();
-    env.storage.enter(1, &first_membership(1, 3)).unwrap();
+    env.storage.enter(1, &initial_snapshot_meta(1, 3)).unwrap();
     let queue = env.spawn_applier(Store {
         stager: Some(Arc::new(UnusedStager)),
         ..Store::default()

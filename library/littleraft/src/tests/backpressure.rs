@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use littleraft_core::{Change, ReplicaId};
 
-use super::fixture::{Cluster, FOREVER, Node, Operation, SECOND, TICK, TIMEOUT};
+use super::fixture::{Cluster, FOREVER, Node, Operation, REQUEST_TIMEOUT, SECOND, TICK};
 use crate::Pending;
 use crate::error::{ProposeError, ReadError, Unavailable};
 
@@ -20,7 +20,7 @@ fn outcomes<T, E>(requests: Vec<Pending<T, E>>) -> Vec<Result<T, E>> {
 }
 
 fn assert_all_succeed(cluster: &mut Cluster, proposals: Vec<Proposal>) {
-    cluster.pass(TIMEOUT);
+    cluster.advance(REQUEST_TIMEOUT);
     assert_eq!(outcomes(proposals).into_iter().find_map(Result::err), None);
 }
 
@@ -33,7 +33,7 @@ fn burst(cluster: &mut Cluster, node: usize, count: usize) -> Vec<Proposal> {
 /// Proposes commands at `factor` times the cluster's capacity for 12 seconds, spread over `nodes`.
 /// Also issues reads on those nodes.
 fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
-    cluster.set_cost(COST);
+    cluster.set_command_cost(COST);
     let mut proposals = Vec::new();
     let mut reads = Vec::new();
     let mut nodes = nodes.iter().copied().cycle();
@@ -46,10 +46,10 @@ fn overload(cluster: &mut Cluster, nodes: &[usize], factor: usize) {
             // A read starts every 100 ms, and no read may wait much longer than half the timeout.
             assert!(reads.iter().rev().skip(32).all(Pending::is_ready));
         }
-        cluster.pass(COST);
+        cluster.advance(COST);
         applied_in_time = cluster.nodes[node].status().applied as usize;
     }
-    cluster.pass(TIMEOUT);
+    cluster.advance(REQUEST_TIMEOUT);
     let outcomes_of_reads = outcomes(reads);
     let outcomes: Vec<_> = outcomes(proposals)
         .into_iter()
@@ -94,7 +94,7 @@ fn cluster_overloaded_through_all_replicas_keeps_its_throughput() {
 /// already measured its apply rate.
 fn start_with_measured_rate() -> (Cluster, usize) {
     let (mut cluster, leader, _) = Cluster::start();
-    cluster.set_cost(COST);
+    cluster.set_command_cost(COST);
     let proposals = burst(&mut cluster, leader, CAPACITY);
     assert_all_succeed(&mut cluster, proposals);
     (cluster, leader)
@@ -105,7 +105,7 @@ fn uncommitted_proposals_count_as_backlog() {
     let (mut cluster, leader) = start_with_measured_rate();
     let follower = (leader + 1) % 3;
     let mut proposals = burst(&mut cluster, follower, 10 * CAPACITY);
-    cluster.pass(TICK);
+    cluster.advance(TICK);
     let rejected = proposals.split_off(3 * CAPACITY);
     assert!(
         outcomes(rejected)
@@ -122,7 +122,7 @@ fn membership_change_is_exempt_from_backpressure() {
     let last = burst(&mut cluster, leader, 10 * CAPACITY).split_off(10 * CAPACITY - 1);
     let version = cluster.nodes[leader].status().membership().version;
     let _change = cluster.nodes[leader].change(Change::SetAddress(ReplicaId(1), "moved".into()));
-    cluster.pass(10 * TICK);
+    cluster.advance(10 * TICK);
     assert_eq!(outcomes(last), [Err(Unavailable::Busy.into())]);
     assert!(cluster.nodes[leader].status().membership().version > version);
 }
@@ -130,10 +130,10 @@ fn membership_change_is_exempt_from_backpressure() {
 #[test]
 fn estimate_recovers_when_the_state_machine_speeds_up() {
     let (mut cluster, leader) = start_with_measured_rate();
-    cluster.set_cost(Duration::ZERO);
+    cluster.set_command_cost(Duration::ZERO);
     for _ in 0..4 {
         drop(burst(&mut cluster, leader, 100));
-        cluster.pass(20 * TICK);
+        cluster.advance(20 * TICK);
     }
     let proposals = burst(&mut cluster, leader, 5_000);
     assert_all_succeed(&mut cluster, proposals);
@@ -142,11 +142,11 @@ fn estimate_recovers_when_the_state_machine_speeds_up() {
 #[test]
 fn hung_follower_does_not_throttle_the_leader() {
     let (mut cluster, leader, follower) = Cluster::start();
-    cluster.nodes[follower].set_cost(FOREVER);
+    cluster.nodes[follower].set_command_cost(FOREVER);
     let mut proposals = Vec::new();
     for _ in 0..10 {
         proposals.extend(burst(&mut cluster, leader, 500));
-        cluster.pass(SECOND);
+        cluster.advance(SECOND);
     }
     assert_all_succeed(&mut cluster, proposals);
 }
@@ -161,7 +161,7 @@ fn burst_is_accepted_despite_a_high_cost_per_batch() {
     let mut proposals = Vec::new();
     for _ in 0..100 {
         proposals.push(cluster.nodes[leader].propose(""));
-        cluster.pass(20 * TICK);
+        cluster.advance(20 * TICK);
     }
     proposals.extend(burst(&mut cluster, leader, 5_000));
     assert_all_succeed(&mut cluster, proposals);
@@ -170,14 +170,14 @@ fn burst_is_accepted_despite_a_high_cost_per_batch() {
 #[test]
 fn burst_is_accepted_after_one_slow_command() {
     let (mut cluster, leader, _) = Cluster::start();
-    cluster.nodes[leader].set_cost(FOREVER);
+    cluster.nodes[leader].set_command_cost(FOREVER);
     let mut proposals = Vec::new();
     for tick in 0..1_100 {
         if tick == 1_000 {
-            cluster.set_cost(Duration::ZERO);
+            cluster.set_command_cost(Duration::ZERO);
         }
         proposals.extend(burst(&mut cluster, leader, 3));
-        cluster.pass(TICK);
+        cluster.advance(TICK);
     }
     assert_all_succeed(&mut cluster, proposals);
 }
@@ -185,12 +185,12 @@ fn burst_is_accepted_after_one_slow_command() {
 #[test]
 fn proposal_is_accepted_during_a_catch_up_that_ends_in_time() {
     let (mut cluster, leader, follower) = Cluster::start();
-    cluster.nodes[follower].set_cost(COST);
+    cluster.nodes[follower].set_command_cost(COST);
     cluster.isolate(follower);
     let proposals = burst(&mut cluster, leader, 5 * CAPACITY);
     assert_all_succeed(&mut cluster, proposals);
     cluster.heal();
-    cluster.pass(SECOND);
+    cluster.advance(SECOND);
     let proposals = burst(&mut cluster, follower, 10);
     assert_all_succeed(&mut cluster, proposals);
 }
@@ -204,10 +204,10 @@ fn slow_read(node: &Node, cost: Duration) -> Pending<(), ReadError> {
 #[test]
 fn reads_cannot_starve_a_slow_batch() {
     let (mut cluster, node, _) = <Cluster>::start_with(1, |_| {});
-    cluster.set_cost(COST);
+    cluster.set_command_cost(COST);
     let proposals = burst(&mut cluster, node, 2 * CAPACITY);
     while !proposals.iter().all(Pending::is_ready) {
-        cluster.pass(TICK);
+        cluster.advance(TICK);
         cluster
             .wait(slow_read(&cluster.nodes[node], SECOND / 2))
             .unwrap();
@@ -231,9 +231,9 @@ fn write_overload_does_not_exhaust_the_read_budget() {
                 .replica
                 .read(|_| Operation::Read.perform()),
         );
-        cluster.pass(SECOND / 10);
+        cluster.advance(SECOND / 10);
     }
-    cluster.pass(TIMEOUT);
+    cluster.advance(REQUEST_TIMEOUT);
     assert_eq!(outcomes(reads).into_iter().find_map(Result::err), None);
 }
 
@@ -253,11 +253,11 @@ fn twice_the_read_capacity_keeps_reads_and_writes_succeeding() {
                 .read(|_| Operation::Read.perform()),
         );
         writes.extend(burst(&mut cluster, node, usize::from(number % 100 == 0)));
-        cluster.pass(5 * TICK);
+        cluster.advance(5 * TICK);
     }
     let capacity = READS as usize / 2;
     let served: Vec<_> = reads.iter().map(Pending::is_ready).collect();
-    cluster.pass(TIMEOUT);
+    cluster.advance(REQUEST_TIMEOUT);
     let results = outcomes(reads);
     let is_busy = |error: &ReadError| *error == Unavailable::Busy.into();
     assert!(

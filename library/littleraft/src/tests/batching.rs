@@ -4,7 +4,7 @@ use std::io;
 
 use littleraft_core::message::Body;
 
-use super::fixture::{Cluster, Node, TICK, TIMEOUT, id};
+use super::fixture::{Cluster, Node, REQUEST_TIMEOUT, TICK, id};
 use crate::host::TaskKind;
 use crate::proposal::ProposeOptions;
 
@@ -54,7 +54,7 @@ fn commands_wake_a_replica_that_was_repaired_while_collecting() {
         .report_corruption(|_| Err(io::ErrorKind::InvalidData.into()));
     cluster.until(|cluster| cluster.nodes[old].replica.is_repairing());
     cluster.nodes[old].tasks.release(TaskKind::Log);
-    cluster.pass(TIMEOUT);
+    cluster.advance(REQUEST_TIMEOUT);
     let node = &mut cluster.nodes[old];
     append(node, "second");
     assert!(matches!(node.take_sent()[..], [Body::Forward(_)]));

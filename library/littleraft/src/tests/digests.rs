@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::fixture::{Cluster, ELECTION, FOREVER, SECOND};
+use super::fixture::{Cluster, ELECTION_TIMEOUT, FOREVER, SECOND};
 use crate::error::StopReason;
 use crate::status::Event;
 use crate::{Context, StateMachine};
@@ -49,7 +49,7 @@ fn compare(cluster: &mut Cluster<Sum>) -> Vec<bool> {
     // A comparison may be applied together with the command, so the index is read first.
     let index = cluster.nodes[leader].status().applied + 1;
     cluster.propose(leader, 0).unwrap();
-    cluster.pass(5 * INTERVAL);
+    cluster.advance(5 * INTERVAL);
     cluster
         .nodes
         .iter()
@@ -86,12 +86,12 @@ fn new_leader_compares_digests_immediately() {
     let (mut cluster, leader, corrupt) = start(3, FOREVER);
     assert_eq!(cluster.propose(leader, 5), Ok(5));
     flip_a_bit(&mut cluster, corrupt);
-    cluster.pass(5 * ELECTION);
+    cluster.advance(5 * ELECTION_TIMEOUT);
     assert_eq!(cluster.nodes[corrupt].status().stopped, None);
     cluster
         .transfer(leader, Some(3 - leader - corrupt))
         .unwrap();
-    cluster.pass(2 * ELECTION);
+    cluster.advance(2 * ELECTION_TIMEOUT);
     assert_has_diverged(&cluster, corrupt);
 }
 
@@ -127,9 +127,9 @@ fn idle_cluster_writes_nothing() {
             })
             .collect::<Vec<_>>()
     };
-    cluster.pass(5 * ELECTION);
+    cluster.advance(5 * ELECTION_TIMEOUT);
     let before = entries_and_appends(&cluster);
-    cluster.pass(200 * INTERVAL);
+    cluster.advance(200 * INTERVAL);
     assert_eq!(entries_and_appends(&cluster), before);
 }
 
@@ -137,7 +137,7 @@ fn idle_cluster_writes_nothing() {
 fn maximum_interval_disables_all_comparisons() {
     let (mut cluster, leader, follower) = start(3, Duration::MAX);
     cluster.transfer(leader, Some(follower)).unwrap();
-    cluster.pass(5 * ELECTION);
+    cluster.advance(5 * ELECTION_TIMEOUT);
     let matching = cluster.nodes[leader].status().last_matching_digest;
     assert_eq!(matching, 0);
 }
@@ -147,9 +147,9 @@ fn maximum_interval_disables_all_comparisons() {
 fn returning_member_triggers_a_digest_comparison() {
     let (mut cluster, leader, follower) = start(3, FOREVER);
     cluster.nodes[follower].tasks.crash();
-    cluster.pass(5 * ELECTION);
+    cluster.advance(5 * ELECTION_TIMEOUT);
     let last = cluster.nodes[leader].status().last_index;
     cluster.restart(follower);
-    cluster.pass(SECOND);
+    cluster.advance(SECOND);
     assert!(cluster.nodes[follower].status().last_matching_digest > last);
 }

@@ -2,7 +2,7 @@
 
 use littleraft_core::{Campaign, Change, RaftEvent, StepDown, VoteRejection};
 
-use super::fixture::{Cluster, ELECTION, id, voter};
+use super::fixture::{Cluster, ELECTION_TIMEOUT, id, voter};
 use crate::status::Event;
 
 #[track_caller]
@@ -38,7 +38,7 @@ fn election_events_report_their_causes() {
     let third = cluster.await_successor(second);
     await_event(&mut cluster, third, |event| match *event {
         Event::Raft(RaftEvent::ElectionStarted(Campaign::Silence(leader, time))) => {
-            leader == Some(id(second)) && time >= ELECTION
+            leader == Some(id(second)) && time >= ELECTION_TIMEOUT
         }
         _ => false,
     });

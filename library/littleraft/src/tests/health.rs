@@ -5,7 +5,7 @@ use std::time::Duration;
 use littleraft_core::message::Body;
 use littleraft_core::{Change, ReplicaId, Role, State};
 
-use super::fixture::{Cluster, ELECTION, FOREVER, Operation, SECOND, id};
+use super::fixture::{Cluster, ELECTION_TIMEOUT, FOREVER, Operation, SECOND, id};
 use crate::status::Event;
 
 const LATENCY: Duration = Duration::from_millis(150);
@@ -13,7 +13,7 @@ const LATENCY: Duration = Duration::from_millis(150);
 /// Returns a cluster whose members have measured each other, its leader and one follower.
 fn start() -> (Cluster, usize, usize) {
     let (mut cluster, leader, follower) = Cluster::start();
-    cluster.pass(12 * SECOND);
+    cluster.advance(12 * SECOND);
     (cluster, leader, follower)
 }
 
@@ -30,7 +30,7 @@ fn transfers(cluster: &Cluster) -> Vec<ReplicaId> {
 /// Makes these nodes hang in a single command.
 fn hang(cluster: &mut Cluster, nodes: &[usize]) {
     for &node in nodes {
-        cluster.nodes[node].set_cost(FOREVER);
+        cluster.nodes[node].set_command_cost(FOREVER);
     }
     drop(cluster.nodes[nodes[0]].propose(""));
 }
@@ -60,10 +60,10 @@ fn prefer(cluster: &mut Cluster, node: usize) {
 fn distant_leader_is_replaced_once() {
     let (mut cluster, leader, _) = start();
     add_latency(&mut cluster, leader);
-    cluster.pass(3 * SECOND);
+    cluster.advance(3 * SECOND);
     assert_eq!(transfers(&cluster), []);
     let successor = cluster.await_successor(leader);
-    cluster.pass(40 * SECOND);
+    cluster.advance(40 * SECOND);
     assert_eq!(transfers(&cluster), [id(successor)]);
     let mut log = cluster.nodes[leader].events.iter().map(Event::to_string);
     assert!(log.any(|line| line.contains("round trip to a majority 302.0ms")));
@@ -74,9 +74,9 @@ fn distant_leader_is_replaced_once() {
 fn priority_takes_precedence_over_distance() {
     let (mut cluster, _, follower) = start();
     add_latency(&mut cluster, follower);
-    cluster.pass(12 * SECOND);
+    cluster.advance(12 * SECOND);
     prefer(&mut cluster, follower);
-    cluster.pass(20 * SECOND);
+    cluster.advance(20 * SECOND);
     assert_eq!((cluster.leader(), transfers(&cluster)), (follower, vec![]));
 }
 
@@ -86,9 +86,9 @@ fn priority_returns_leadership_only_after_the_stall() {
     prefer(&mut cluster, leader);
     let term = cluster.nodes[leader].status().term;
     hang(&mut cluster, &[leader]);
-    cluster.pass(50 * SECOND);
+    cluster.advance(50 * SECOND);
     assert_eq!(cluster.nodes[leader].status().term, term + 1);
-    cluster.set_cost(Duration::ZERO);
+    cluster.set_command_cost(Duration::ZERO);
     cluster.until(|cluster| cluster.nodes[leader].status().state == State::Leader);
 }
 
@@ -99,7 +99,7 @@ fn slowness_that_follows_the_leader_backs_off() {
         if let Some(leader) = cluster.find_leader() {
             add_latency(&mut cluster, leader);
         }
-        cluster.pass(SECOND);
+        cluster.advance(SECOND);
     }
     let count = transfers(&cluster).len();
     assert!((3..=8).contains(&count), "{count}");
@@ -110,9 +110,9 @@ fn priority_returns_leadership_only_after_ten_healthy_seconds() {
     let (mut cluster, leader, _) = start();
     prefer(&mut cluster, leader);
     cluster.isolate(leader);
-    cluster.pass(2 * SECOND);
+    cluster.advance(2 * SECOND);
     cluster.heal();
-    cluster.pass(7 * SECOND);
+    cluster.advance(7 * SECOND);
     assert_eq!(cluster.await_successor(cluster.leader()), leader);
 }
 
@@ -123,7 +123,7 @@ fn membership_change_postpones_a_transfer() {
     cluster
         .change(leader, Change::SetMetadata(id(follower), "x".into()))
         .unwrap();
-    cluster.pass(9 * SECOND);
+    cluster.advance(9 * SECOND);
     assert_eq!(transfers(&cluster), []);
 }
 
@@ -133,7 +133,7 @@ fn large_entries_cause_no_transfer() {
     add_latency(&mut cluster, leader);
     for _ in 0..50 {
         drop(cluster.nodes[leader].propose("x".repeat(64 << 10)));
-        cluster.pass(SECOND / 5);
+        cluster.advance(SECOND / 5);
     }
     assert_eq!(transfers(&cluster), []);
     assert!(cluster.nodes[follower].status().election_timeout >= 8 * LATENCY);
@@ -144,7 +144,7 @@ fn equally_erratic_links_cause_no_transfer() {
     let (mut cluster, ..) = start();
     let mut random = fastrand::Rng::with_seed(1);
     cluster.delay = Box::new(move |_| LATENCY * u32::from(random.u8(..7) == 0));
-    cluster.pass(60 * SECOND);
+    cluster.advance(60 * SECOND);
     assert_eq!(transfers(&cluster), []);
 }
 
@@ -165,7 +165,7 @@ fn hung_leader_does_not_transfer_to_a_learner() {
         .change(leader, Change::SetRole(learner, Role::Learner))
         .unwrap();
     hang(&mut cluster, &[leader, follower]);
-    cluster.pass(15 * SECOND);
+    cluster.advance(15 * SECOND);
     assert_eq!(transfers(&cluster), []);
 }
 
@@ -174,17 +174,17 @@ fn failed_transfer_is_retried_with_backoff() {
     let (mut cluster, leader, _) = start();
     cluster.drop_messages(|message| message.body == Body::TimeoutNow);
     hang(&mut cluster, &[leader]);
-    cluster.pass(60 * SECOND);
+    cluster.advance(60 * SECOND);
     assert_eq!(transfers(&cluster).len(), 3);
 }
 
 #[test]
 fn command_that_is_slow_everywhere_causes_no_transfer() {
     let (mut cluster, leader, _) = start();
-    cluster.set_cost(8 * SECOND);
-    cluster.nodes[leader].set_cost(12 * SECOND);
+    cluster.set_command_cost(8 * SECOND);
+    cluster.nodes[leader].set_command_cost(12 * SECOND);
     drop(cluster.nodes[leader].propose(""));
-    cluster.pass(25 * SECOND);
+    cluster.advance(25 * SECOND);
     assert_eq!(transfers(&cluster), []);
 }
 
@@ -193,7 +193,7 @@ fn encoding_a_snapshot_is_a_stall_only_after_a_minute() {
     let (mut cluster, leader, _) = start();
     hang_in_snapshot(&cluster, leader);
     hang(&mut cluster, &[leader]);
-    cluster.pass(55 * SECOND);
+    cluster.advance(55 * SECOND);
     assert_eq!(transfers(&cluster), []);
     cluster.await_successor(leader);
 }
@@ -203,7 +203,7 @@ fn voter_that_encodes_a_snapshot_is_no_successor() {
     let (mut cluster, leader, follower) = start();
     hang_in_snapshot(&cluster, follower);
     hang(&mut cluster, &[leader, follower, 3 - leader - follower]);
-    cluster.pass(10 * SECOND);
+    cluster.advance(10 * SECOND);
     assert_eq!(transfers(&cluster), []);
 }
 
@@ -217,16 +217,19 @@ fn distant_leader_does_not_raise_the_timeout_of_a_possible_successor() {
         cluster.nodes[full].count_events(|event| matches!(event, Event::DiskFull)) > 0
     });
     add_latency(&mut cluster, leader);
-    cluster.pass(3 * SECOND);
+    cluster.advance(3 * SECOND);
     assert!(cluster.nodes[full].status().election_timeout >= 8 * LATENCY);
-    assert_eq!(cluster.nodes[follower].status().election_timeout, ELECTION);
+    assert_eq!(
+        cluster.nodes[follower].status().election_timeout,
+        ELECTION_TIMEOUT
+    );
 }
 
 #[test]
 fn timeout_rises_visibly_and_recovers_quickly() {
     let (mut cluster, _, follower) = start();
     cluster.delay = Box::new(|_| LATENCY);
-    cluster.pass(10 * SECOND);
+    cluster.advance(10 * SECOND);
     let events = cluster.nodes[follower].events.iter();
     assert_eq!(
         events
@@ -235,6 +238,9 @@ fn timeout_rises_visibly_and_recovers_quickly() {
         1
     );
     cluster.delay = Box::new(|_| Duration::ZERO);
-    cluster.pass(5 * SECOND);
-    assert_eq!(cluster.nodes[follower].status().election_timeout, ELECTION);
+    cluster.advance(5 * SECOND);
+    assert_eq!(
+        cluster.nodes[follower].status().election_timeout,
+        ELECTION_TIMEOUT
+    );
 }

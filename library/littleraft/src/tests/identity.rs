@@ -6,8 +6,8 @@ use littleraft_core::message::{Body, Ping};
 use littleraft_core::{Change, MemberId, Message, RaftEvent, SnapshotMeta};
 
 use super::fixture::{
-    Cluster, ELECTION, Journal, Node, SECOND, Settings, Tasks, TestDisk, first_membership,
-    heartbeat, id, voter,
+    Cluster, ELECTION_TIMEOUT, Journal, Node, SECOND, Settings, Tasks, TestDisk, heartbeat, id,
+    initial_snapshot_meta, voter,
 };
 use crate::Replica;
 use crate::error::StopReason;
@@ -43,7 +43,7 @@ fn joiner_holds_proposals_until_its_log_reaches_its_addition() {
     });
     let pending = cluster.nodes[wiped].propose("held");
     cluster.until(|cluster| cluster.nodes[wiped].status().leader.is_some());
-    cluster.pass(ELECTION);
+    cluster.advance(ELECTION_TIMEOUT);
     assert!(cluster.nodes[wiped].tasks.host.observed().lacks_entries);
     assert!(cluster.read(leader).unwrap().commands.is_empty());
     cluster.heal();
@@ -93,7 +93,7 @@ fn another_directory_cannot_take_over_a_members_address() {
     cluster.drop_messages(move |message| {
         matches!(message.body, Body::RequestVote(_)) || message.to.replica == id(member)
     });
-    cluster.pass(10 * ELECTION);
+    cluster.advance(10 * ELECTION_TIMEOUT);
     let is_sent_to = |directory_id, address: &str| {
         cluster
             .dropped
@@ -123,7 +123,7 @@ fn sole_initial_member_stops_after_a_second_bootstrap() {
     cluster.propose(founder, "x").unwrap();
     cluster.restart_on(
         founder,
-        TestDisk::of_member(MemberId::new(1, 2), &first_membership(2, 1)),
+        TestDisk::of_member(MemberId::new(1, 2), &initial_snapshot_meta(2, 1)),
     );
     let reason = cluster.await_stop(founder);
     let leader = cluster.leader();
@@ -160,7 +160,7 @@ fn stops(first: &SnapshotMeta, to: MemberId, settings_hash: u64, is_caught_up: b
 
 #[test]
 fn only_an_original_with_a_leader_stops_a_duplicate() {
-    let sole = first_membership(2, 1);
+    let sole = initial_snapshot_meta(2, 1);
     let old = MemberId::new(1, 1);
     let hash = sole.membership.settings_hash;
     assert!(stops(&sole, old, hash, true));
@@ -176,11 +176,11 @@ fn only_an_original_with_a_leader_stops_a_duplicate() {
 
 #[test]
 fn restored_recovered_or_larger_cluster_is_never_a_duplicate() {
-    let original = first_membership(1, 1).membership.settings_hash;
+    let original = initial_snapshot_meta(1, 1).membership.settings_hash;
     // A restore stores a hash of the backup, and a recovery stores the new cluster id.
-    let mut restored = first_membership(2, 1);
+    let mut restored = initial_snapshot_meta(2, 1);
     restored.membership.settings_hash = 2;
-    for first in [restored, first_membership(2, 3)] {
+    for first in [restored, initial_snapshot_meta(2, 3)] {
         for hash in [original, first.membership.settings_hash] {
             assert!(!stops(&first, MemberId::new(1, 1), hash, true));
         }

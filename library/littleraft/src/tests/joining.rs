@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::fixture::{
-    Cluster, Journal, Node, SECOND, Settings, TICK, TIMEOUT, Tasks, TestDisk, id, outcome,
+    Cluster, Journal, Node, REQUEST_TIMEOUT, SECOND, Settings, TICK, Tasks, TestDisk, id, outcome,
 };
 use crate::error::Rejected;
 use crate::error::{ProposeError, Unavailable, UnknownCause};
@@ -49,7 +49,7 @@ fn each_request_fails_at_its_deadline() {
     let joining = Unavailable::Joining(node.status().joining.unwrap().into());
     assert_eq!(outcome(short), Err(joining.into()));
     node.replica.inbox().rejected("2", "other token");
-    node.advance(TIMEOUT - SECOND);
+    node.advance(REQUEST_TIMEOUT - SECOND);
     let rejected = Unavailable::Rejected(Rejected::new(id(1), "other token".into()));
     assert_eq!(outcome(default), Err(rejected.into()));
     drop(node.replica.stop());
@@ -65,11 +65,11 @@ fn member_receives_requests_in_order_with_their_remaining_time() {
     cluster.nodes[wiped].tasks.hold(TaskKind::Apply);
     let [first, second, third] =
         [20, 6, 9].map(|seconds| propose(&cluster.nodes[wiped], Some(seconds)));
-    cluster.pass(2 * SECOND);
+    cluster.advance(2 * SECOND);
     cluster.heal();
-    cluster.pass(4 * SECOND);
+    cluster.advance(4 * SECOND);
     assert!(!second.is_ready());
-    cluster.pass(TICK);
+    cluster.advance(TICK);
     assert_eq!(
         outcome(second),
         Err(ProposeError::Unknown(UnknownCause::Timeout))
@@ -89,7 +89,7 @@ fn requests_beyond_the_limits_are_rejected() {
         assert!((0..count).all(|_| !node.propose("x".repeat(bytes)).is_ready()));
         node.run();
         assert_eq!(outcome(node.propose("")), Err(Unavailable::Busy.into()));
-        node.advance(TIMEOUT);
+        node.advance(REQUEST_TIMEOUT);
         assert!(!node.propose("").is_ready());
     }
 }

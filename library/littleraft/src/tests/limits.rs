@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 
-use super::fixture::{Cluster, Node, SECOND, TIMEOUT, id, outcome};
+use super::fixture::{Cluster, Node, REQUEST_TIMEOUT, SECOND, id, outcome};
 use crate::Pending;
 use crate::error::Unavailable;
 
@@ -35,7 +35,7 @@ fn leader_queries_beyond_the_byte_limit_are_rejected() {
     node.run();
     assert!(!queries.iter().any(Pending::is_ready));
     assert_eq!(outcome(query(&node)), Err(Unavailable::Busy.into()));
-    node.advance(TIMEOUT);
+    node.advance(REQUEST_TIMEOUT);
     assert!(queries.iter().all(Pending::is_ready));
     assert!(!query(&node).is_ready());
 }

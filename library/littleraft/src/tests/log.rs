@@ -76,6 +76,6 @@ fn writes_to_a_full_disk_are_retried_in_order() {
         1
     );
     node.tasks.crash();
-    let entries = node.disk.storage(heartbeat().to).restored.tail;
+    let entries = node.disk.open_storage(heartbeat().to).restored.tail;
     assert!(entries.iter().map(|entry| entry.position.index).eq(1..=4));
 }

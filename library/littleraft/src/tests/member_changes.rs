@@ -7,7 +7,9 @@ use littleraft_core::{
     Change, ChangeError, Member, MemberId, Membership, Message, ReplicaId, Role,
 };
 
-use super::fixture::{Cluster, ELECTION, Node, SECOND, TICK, heartbeat, id, outcome, voter};
+use super::fixture::{
+    Cluster, ELECTION_TIMEOUT, Node, SECOND, TICK, heartbeat, id, outcome, voter,
+};
 use crate::Pending;
 use crate::error::{MembersError, StopReason, Unavailable};
 use crate::host::TaskKind;
@@ -29,7 +31,8 @@ fn member_count(cluster: &Cluster, node: usize) -> usize {
 
 /// Returns the error of a change that times out after the leader has detected a silent member.
 fn time_out(cluster: &mut Cluster, node: usize, change: Change) -> MembersError {
-    let pending = cluster.nodes[node].change_with([change], |change| change.timeout = 4 * ELECTION);
+    let pending =
+        cluster.nodes[node].change_with([change], |change| change.timeout = 4 * ELECTION_TIMEOUT);
     cluster.wait(pending).expect_err("change should time out")
 }
 
@@ -181,7 +184,7 @@ fn invalid_replacement_is_rejected_without_changes() {
             assert!(error.contains("nothing was changed"), "{error}");
         }
     }
-    cluster.pass(ELECTION);
+    cluster.advance(ELECTION_TIMEOUT);
     for node in &cluster.nodes {
         assert_eq!(node.status().membership().version, version);
     }
@@ -202,7 +205,7 @@ fn blocked_change_fails_with_change_in_progress() {
         _ => false,
     });
     let _first = cluster.nodes[leader].change(set_metadata("first"));
-    cluster.pass(TICK);
+    cluster.advance(TICK);
     let version = cluster.nodes[leader].status().members_version;
     cluster.delay = Box::new(|message| match message.body {
         Body::ForwardRejected(..) => SECOND / 3,
@@ -213,7 +216,7 @@ fn blocked_change_fails_with_change_in_progress() {
     });
     // The retries end one second before the timeout, which leaves time for the last response.
     let last_attempt = 7 * SECOND;
-    cluster.pass(last_attempt - 50 * TICK);
+    cluster.advance(last_attempt - 50 * TICK);
     assert!(!pending.is_ready(), "the change should be retried");
     let error = cluster.wait(pending).unwrap_err();
     assert_eq!(error, Unavailable::ChangeInProgress.into());
@@ -244,9 +247,9 @@ fn stop_fails_changes_as_stopped_or_unknown() {
     let (mut cluster, node, _) = <Cluster>::start_with(1, |_| {});
     cluster.nodes[node].tasks.hold(TaskKind::Log);
     let [appended, waiting] = ["a", "b"].map(|text| cluster.nodes[node].change(set_metadata(text)));
-    cluster.pass(TICK);
+    cluster.advance(TICK);
     drop(cluster.nodes[node].replica.stop());
-    cluster.pass(TICK);
+    cluster.advance(TICK);
     assert_eq!(outcome(waiting), Err(Unavailable::Stopped.into()));
     assert_eq!(outcome(appended), Err(MembersError::Unknown));
 }
@@ -262,7 +265,7 @@ fn change_that_has_timed_out_is_never_proposed() {
         Unavailable::NoLeader.into()
     );
     cluster.heal();
-    cluster.pass(5 * ELECTION);
+    cluster.advance(5 * ELECTION_TIMEOUT);
     assert_eq!(cluster.nodes[leader].status().members_version, version);
 }
 
@@ -273,7 +276,7 @@ fn finished_change_is_not_polled_at_its_deadline_or_at_shutdown() {
     let change =
         cluster.nodes[leader].change_with([set_metadata("x")], |change| change.timeout = SECOND);
     cluster.wait(change).unwrap();
-    cluster.pass(2 * SECOND);
+    cluster.advance(2 * SECOND);
     assert_eq!(cluster.wait(cluster.nodes[leader].replica.stop()), Ok(()));
 }
 
@@ -321,13 +324,13 @@ fn stop_during_a_step_leaves_the_change_unknown() {
     let old = add_voter();
     let new = add_voter();
     cluster.transfer(founder, Some(old)).unwrap();
-    cluster.pass(ELECTION);
+    cluster.advance(ELECTION_TIMEOUT);
     let change = cluster.nodes[founder].change(set_metadata("x"));
-    cluster.pass(TICK);
+    cluster.advance(TICK);
     cluster.nodes[founder].tasks.hold(TaskKind::Raft);
     cluster.until(|cluster| cluster.nodes[new].status().members[founder].metadata == "x");
     cluster.transfer(old, Some(new)).unwrap();
-    cluster.pass(ELECTION / 2);
+    cluster.advance(ELECTION_TIMEOUT / 2);
 
     let node = &mut cluster.nodes[founder];
     node.tasks.release(TaskKind::Raft);

@@ -11,7 +11,7 @@ use littleraft_core::{
     Entry, EntryKind, Index, LogId, Message, Rejection, SnapshotMeta, prefix_of,
 };
 
-use super::fixture::{Node, Store, TICK, TIMEOUT, heartbeat, outcome, snapshot_at};
+use super::fixture::{Node, REQUEST_TIMEOUT, Store, TICK, heartbeat, outcome, snapshot_at};
 use crate::Pending;
 use crate::error::{ProposeError, Unavailable, UnknownCause};
 use crate::host::TaskKind;
@@ -19,7 +19,7 @@ use crate::raw::Snapshot;
 use crate::replicated::stream::FullSnapshot;
 use crate::session::table::Sessions;
 
-const ELECTION: Duration = Duration::from_secs(1);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Replica 1, and the state of its scripted leader.
 struct Follower {
@@ -32,7 +32,7 @@ struct Follower {
 impl Follower {
     fn new() -> Self {
         let mut follower = Self {
-            node: Node::scripted(ELECTION),
+            node: Node::scripted(ELECTION_TIMEOUT),
             term: 1,
             last: LogId::default(),
         };
@@ -127,7 +127,7 @@ impl Follower {
     }
 
     /// Advances time, and delivers a heartbeat.
-    fn pass(&mut self, time: Duration) {
+    fn advance(&mut self, time: Duration) {
         self.node.tasks.hold(TaskKind::Raft);
         self.node.advance(time);
         self.node.tasks.release(TaskKind::Raft);
@@ -220,7 +220,7 @@ fn lost_forward_is_detected_by_next_proposal_or_noop() {
     follower.receive(gap);
     follower.forwarded([]);
 
-    follower.pass(ELECTION);
+    follower.advance(ELECTION_TIMEOUT);
     let [noop] = follower.forwarded([""]);
     assert_eq!(noop.proposal.after, c.number);
     follower.receive(Body::ForwardRejected(noop.number, Rejection::Gap(a.number)));
@@ -253,7 +253,7 @@ fn prefix_collision_changes_the_prefix() {
     assert!(!pending.is_ready());
     // The first rejection is lost.
     follower.receive(Body::ForwardRejected(next.number, Rejection::PrefixInUse));
-    follower.pass(20 * TICK);
+    follower.advance(20 * TICK);
     let [resent, _] = follower.forwarded(["ours", "next"]);
     assert_ne!(prefix_of(resent.number), prefix_of(ours.number));
 }
@@ -264,7 +264,7 @@ fn timeout_is_unknown_only_if_the_command_was_sent() {
     let sent = follower.propose("a");
     follower.elect(LogId::default());
     let unsent = follower.propose("b");
-    follower.pass(TIMEOUT);
+    follower.advance(REQUEST_TIMEOUT);
     assert_eq!(
         outcome(sent),
         Err(ProposeError::Unknown(UnknownCause::Timeout))

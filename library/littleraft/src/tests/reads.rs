@@ -11,7 +11,7 @@ use crate::error::Unavailable;
 #[test]
 fn read_waits_until_local_replica_has_applied() {
     let (mut cluster, leader, slow) = Cluster::start();
-    cluster.nodes[slow].set_cost(50 * TICK);
+    cluster.nodes[slow].set_command_cost(50 * TICK);
     for count in 1..=30 {
         assert_eq!(cluster.propose(leader, "x"), Ok(count));
     }
@@ -46,7 +46,7 @@ fn read_at_least_does_not_wait_for_heartbeat() {
         let pending = cluster.nodes[follower]
             .replica
             .read_at_least(index, |journal| journal.commands.len());
-        cluster.pass(10 * TICK);
+        cluster.advance(10 * TICK);
         assert!(pending.is_ready(), "read {count} is still waiting");
         assert_eq!(pending.wait(), Ok(count));
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use littleraft_core::Change;
 
-use super::fixture::{Cluster, Node, SECOND, TICK, TIMEOUT, id, outcome};
+use super::fixture::{Cluster, Node, REQUEST_TIMEOUT, SECOND, TICK, id, outcome};
 use crate::error::Unavailable;
 use crate::host::TaskKind;
 
@@ -34,7 +34,7 @@ fn status_shows_why_a_repair_waits() {
     node.run();
     let pending = node.propose("x");
     node.run();
-    node.advance(TIMEOUT);
+    node.advance(REQUEST_TIMEOUT);
     let status = node.status();
     assert_eq!(
         status.repair.unwrap().waiting,
@@ -86,7 +86,7 @@ fn finish_write(cluster: &mut Cluster) {
 }
 
 fn assert_file_is_current(cluster: &mut Cluster) {
-    cluster.pass(2 * SECOND);
+    cluster.advance(2 * SECOND);
     assert!(!is_writing(cluster));
     let node = &cluster.nodes[0];
     let file = node.disk.repairer().member_file().unwrap().unwrap();

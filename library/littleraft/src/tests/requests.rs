@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use littleraft_core::message::Body;
 
-use super::fixture::{Cluster, Node, SECOND, TICK, TIMEOUT, empty_append, outcome};
+use super::fixture::{Cluster, Node, REQUEST_TIMEOUT, SECOND, TICK, empty_append, outcome};
 use crate::Pending;
 use crate::error::{ProposeError, TransferError, Unavailable, UnknownCause};
 use crate::proposal::ProposeOptions;
@@ -40,7 +40,7 @@ fn command_is_retried_until_outcome_is_known() {
                 cluster.nodes[number % 3].propose(command)
             })
             .collect();
-        cluster.pass(round * TICK);
+        cluster.advance(round * TICK);
         cluster.isolate(leader);
         let old = leader;
         leader = cluster.await_successor(old);
@@ -92,9 +92,9 @@ fn proposals_respect_their_timeouts() {
             .replica
             .propose_with(command.to_owned(), with_timeout(timeout));
         // The timeout starts at the next tick, when the replica receives the proposal.
-        cluster.pass(timeout);
+        cluster.advance(timeout);
         assert!(!pending.is_ready());
-        cluster.pass(TICK);
+        cluster.advance(TICK);
         assert!(pending.is_ready());
         pending.wait().unwrap_err()
     };
@@ -104,10 +104,10 @@ fn proposals_respect_their_timeouts() {
     cluster.until(|cluster| cluster.nodes[old].status().leader.is_none());
     let long_running = cluster.nodes[old]
         .replica
-        .propose_with("patient".to_owned(), with_timeout(4 * TIMEOUT));
+        .propose_with("patient".to_owned(), with_timeout(4 * REQUEST_TIMEOUT));
     let error = time_out(&mut cluster, "parked", 60 * TICK);
     assert_eq!(error, Unavailable::NoLeader.into());
-    cluster.pass(2 * TIMEOUT);
+    cluster.advance(2 * REQUEST_TIMEOUT);
     assert!(!long_running.is_ready());
     cluster.heal();
     assert_eq!(cluster.wait(long_running).unwrap().response, 1);
@@ -149,7 +149,7 @@ fn uncommitted_proposal_times_out_as_unknown() {
     let applied = node.propose("x");
     let registered = node.replica.register_session();
     node.run();
-    node.advance(TIMEOUT - TICK);
+    node.advance(REQUEST_TIMEOUT - TICK);
     assert!(!applied.is_ready() && !registered.is_ready());
     node.advance(TICK);
     let unknown = ProposeError::Unknown(UnknownCause::Timeout);
@@ -160,7 +160,7 @@ fn uncommitted_proposal_times_out_as_unknown() {
 #[test]
 fn raised_election_timeout_at_most_doubles_default_deadlines() {
     let mut node = <Node>::scripted(SECOND);
-    let requests = [with_timeout(TIMEOUT), ProposeOptions::new()]
+    let requests = [with_timeout(REQUEST_TIMEOUT), ProposeOptions::new()]
         .map(|options| node.replica.propose_with("x".into(), options));
     let mut append = empty_append();
     append.header.timeout_estimate = 9 * SECOND;

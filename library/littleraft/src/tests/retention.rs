@@ -28,6 +28,6 @@ fn log_is_retained_for_a_catching_up_follower() {
     cluster.write_and_snapshot(leader);
     assert_eq!(base(&cluster, leader), 0);
     cluster.nodes[follower].tasks.release(TaskKind::Log);
-    cluster.pass(10 * TICK);
+    cluster.advance(10 * TICK);
     assert_eq!(base(&cluster, leader), older);
 }

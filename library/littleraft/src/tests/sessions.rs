@@ -80,7 +80,7 @@ fn commands_apply_once_across_failovers() {
                 .propose_with(commands[node].to_owned(), options)
         };
         let mut attempts = [0, 1, 2].map(|node| Some(attempt(&mut cluster, node)));
-        cluster.pass(round * TICK);
+        cluster.advance(round * TICK);
         cluster.isolate(leader);
         let mut has_stepped_down = false;
         cluster.until(|cluster| {

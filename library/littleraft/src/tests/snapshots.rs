@@ -129,7 +129,7 @@ fn follower_needs_only_one_snapshot_under_write_load() {
     let before = snapshots_taken(&cluster, leader);
     cluster.until(|cluster| {
         cluster.propose(leader, "y".repeat(1_000)).unwrap();
-        cluster.pass(20 * TICK);
+        cluster.advance(20 * TICK);
         let mut events = cluster.nodes[leader].events.iter();
         events.any(|event| matches!(event, Event::SnapshotSent(_)))
     });
@@ -152,7 +152,7 @@ fn new_member_holds_commands_until_it_has_caught_up() {
     drop(cluster.nodes[leader].change(Change::Add(voter(new))));
     cluster.until(|cluster| cluster.nodes[new].status().leader.is_some());
     let first = cluster.nodes[new].propose("first");
-    cluster.pass(10 * TICK);
+    cluster.advance(10 * TICK);
     cluster.take_snapshot(leader).unwrap();
     let count = cluster.read(leader).unwrap().commands.len();
     cluster.heal();
@@ -212,9 +212,9 @@ fn transfer_ends_if_its_follower_is_removed_and_added_again() {
         .change(leader, Change::Remove(id(follower)))
         .unwrap();
     drop(cluster.nodes[leader].change(Change::Add(member)));
-    cluster.pass(10 * TICK);
+    cluster.advance(10 * TICK);
     cluster.heal();
-    cluster.pass(5 * SECOND);
+    cluster.advance(5 * SECOND);
     let attempts =
         cluster.nodes[leader].count_events(|event| matches!(event, Event::SendingSnapshot(..)));
     assert!((3..=4).contains(&attempts), "{attempts}");
@@ -226,7 +226,7 @@ fn idle_replica_has_three_tasks_after_a_transfer() {
     let (mut cluster, _, follower) = Cluster::start();
     cluster.restart_after_compaction(follower);
     assert_eq!(cluster.read(follower).unwrap().snapshots_restored, 1);
-    cluster.pass(SECOND);
+    cluster.advance(SECOND);
     for node in &cluster.nodes {
         assert_eq!(
             node.tasks.kinds(),

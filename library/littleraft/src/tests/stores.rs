@@ -2,7 +2,7 @@
 
 use littleraft_core::LogId;
 
-use super::fixture::{Journal, Store, WorkerEnv, first_membership, snapshot_at};
+use super::fixture::{Journal, Store, WorkerEnv, initial_snapshot_meta, snapshot_at};
 use crate::error::StartError;
 use crate::raw::RawStateMachine;
 use crate::storage::Storage;
@@ -13,7 +13,7 @@ fn start(
     cluster: u64,
     machine: &mut impl RawStateMachine,
 ) -> Result<(), StartError> {
-    storage.enter(cluster, &first_membership(cluster, 3))?;
+    storage.enter(cluster, &initial_snapshot_meta(cluster, 3))?;
     reconcile(machine, storage).map(drop)
 }
 
@@ -29,7 +29,7 @@ fn imported_state_belongs_to_one_cluster() {
     assert!(matches!(error, StartError::ExistingState), "{error}");
     let mut storage = open();
     storage
-        .import(&mut store, &first_membership(1, 3).membership)
+        .import(&mut store, &initial_snapshot_meta(1, 3).membership)
         .unwrap();
     start(&mut storage, 1, &mut store).unwrap();
     let error = start(&mut open(), 2, &mut store).unwrap_err();
@@ -43,7 +43,10 @@ fn import_restores_a_snapshot_that_has_lost_its_log() {
     env.save_snapshot(&snapshot_at(5, 2), rmp_serde::to_vec(&["saved"]).unwrap());
     let mut storage = env.restart().storage;
     storage
-        .import(&mut Journal::default(), &first_membership(2, 3).membership)
+        .import(
+            &mut Journal::default(),
+            &initial_snapshot_meta(2, 3).membership,
+        )
         .unwrap();
     assert_eq!(storage.restored.base.position, LogId::new(6, 1));
     let mut restarted = Journal::default();

@@ -72,7 +72,7 @@ fn new_leader_continues_the_cluster_time() {
     node.elect();
     let elapsed = node.tasks.host.monotonic() - start.monotonic;
     node.tasks.crash();
-    let log = node.disk.storage(heartbeat().to).restored;
+    let log = node.disk.open_storage(heartbeat().to).restored;
     let advance = log.tail[0].time - time;
     assert!(
         (elapsed..=elapsed + elapsed / 10).contains(&advance),

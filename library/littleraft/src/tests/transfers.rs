@@ -5,7 +5,7 @@ use std::time::Duration;
 use littleraft_core::message::Body;
 use littleraft_core::{Change, Member};
 
-use super::fixture::{Cluster, ELECTION, id, voter};
+use super::fixture::{Cluster, ELECTION_TIMEOUT, id, voter};
 use crate::error::{TransferError, Unavailable};
 
 #[test]
@@ -14,11 +14,11 @@ fn follower_forwards_a_transfer_to_its_leader() {
     let third = 3 - first - follower;
     let term = cluster.nodes[first].status().term;
     assert_eq!(cluster.transfer(follower, Some(first)), Ok(id(first)));
-    cluster.pass(ELECTION);
+    cluster.advance(ELECTION_TIMEOUT);
     assert_eq!(cluster.nodes[first].status().term, term);
     assert_eq!(cluster.transfer(follower, Some(third)), Ok(id(third)));
     assert_eq!(cluster.transfer(follower, Some(follower)), Ok(id(follower)));
-    cluster.pass(ELECTION);
+    cluster.advance(ELECTION_TIMEOUT);
     let successor = cluster.transfer(third, None).unwrap();
     assert_eq!(successor, id(cluster.leader()));
     assert_ne!(successor, id(follower));
@@ -41,7 +41,7 @@ fn transfer_on_a_follower_fails_without_a_reachable_leader() {
 
 /// Returns `others_form_majority` of some nodes, after all pings have been repeated.
 fn majorities<const N: usize>(cluster: &mut Cluster, nodes: [usize; N]) -> [bool; N] {
-    cluster.pass(Duration::from_secs(3));
+    cluster.advance(Duration::from_secs(3));
     nodes.map(|node| cluster.nodes[node].status().others_form_majority)
 }
 

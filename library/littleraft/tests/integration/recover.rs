@@ -175,8 +175,8 @@ fn recovery_commits_uncommitted_entries() {
     let survivor = inspect_cluster(hosts.data(id)).expect("inspection should succeed");
     assert!(survivor.last.index > survivor.committed, "{survivor:?}");
     recover_cluster(hosts.data(id), &accept()).expect("recovery should succeed");
-    let alone = start(&hosts, id);
-    assert_eq!(read_commands(&alone), ["sure", "perhaps"]);
+    let sole_member = start(&hosts, id);
+    assert_eq!(read_commands(&sole_member), ["sure", "perhaps"]);
 }
 
 /// Copies the newest snapshot of replica `from` to replica `to`, as if `to` had stopped immediately
@@ -322,14 +322,14 @@ fn unrecoverable_directory_is_rejected_with_reason() {
         "inspection should not create the directory"
     );
 
-    let alone = hosts.start(hosts.initial(1, 1));
-    wait(alone.propose("x".into())).expect("proposal should succeed");
+    let sole_member = hosts.start(hosts.initial(1, 1));
+    wait(sole_member.propose("x".into())).expect("proposal should succeed");
     let running = rejection(&hosts.data(1));
     assert!(
         running.contains(&about(1, "is in use by another")),
         "{running}"
     );
-    stop([alone]);
+    stop([sole_member]);
     let message = rejection(&hosts.data(1));
     assert!(message.contains("is already the only voter"), "{message}");
 

@@ -243,7 +243,7 @@ fn torn(content: &Content, seed: u64) -> Vec<u8> {
 }
 
 impl State {
-    fn begin(&mut self, op: Op) -> io::Result<()> {
+    fn begin_operation(&mut self, op: Op) -> io::Result<()> {
         if self.has_lost_power {
             return Err(io::Error::other("simulated power loss"));
         }
@@ -299,7 +299,7 @@ impl Disk for TestDisk {
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.state.lock();
-        state.begin(Op::Create(path.to_path_buf()))?;
+        state.begin_operation(Op::Create(path.to_path_buf()))?;
         state.take_descriptor()?;
         let id = match state.live.get(path).copied() {
             Some(id) => id,
@@ -318,7 +318,7 @@ impl Disk for TestDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
-        state.begin(Op::Rename(from.to_path_buf(), to.to_path_buf()))?;
+        state.begin_operation(Op::Rename(from.to_path_buf(), to.to_path_buf()))?;
         let id = state.live.remove(from).ok_or(io::ErrorKind::NotFound)?;
         state.live.insert(to.to_path_buf(), id);
         Ok(())
@@ -326,7 +326,7 @@ impl Disk for TestDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
-        state.begin(Op::Remove(path.to_path_buf()))?;
+        state.begin_operation(Op::Remove(path.to_path_buf()))?;
         let removed = state.live.remove(path);
         removed.map(drop).ok_or(io::ErrorKind::NotFound.into())
     }
@@ -344,7 +344,7 @@ impl Disk for TestDisk {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state.lock();
-        state.begin(Op::SyncDir)?;
+        state.begin_operation(Op::SyncDir)?;
         state.take_descriptor()?;
         let is_in_dir = |path: &PathBuf| path.parent() == Some(dir);
         let names: Vec<_> = state
@@ -380,7 +380,7 @@ impl Disk for TestDisk {
 impl DiskFile for TestFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut state = self.disk.state.lock();
-        state.begin(Op::Write(self.path.clone(), offset, bytes.len()))?;
+        state.begin_operation(Op::Write(self.path.clone(), offset, bytes.len()))?;
         let remaining = state
             .cut_at
             .map_or(u64::MAX, |cut_at| cut_at - state.written);
@@ -412,7 +412,7 @@ impl DiskFile for TestFile {
 
     fn sync_data(&self) -> io::Result<()> {
         let mut state = self.disk.state.lock();
-        let result = state.begin(Op::Sync(self.path.clone()));
+        let result = state.begin_operation(Op::Sync(self.path.clone()));
         let content = &mut state.contents[self.id];
         match &result {
             Ok(()) => content.sync(),
@@ -423,7 +423,7 @@ impl DiskFile for TestFile {
 
     fn reserve(&self, bytes: u64) -> io::Result<()> {
         let mut state = self.disk.state.lock();
-        state.begin(Op::Reserve(self.path.clone(), bytes))?;
+        state.begin_operation(Op::Reserve(self.path.clone(), bytes))?;
         state.grow(self.id, bytes as usize)
     }
 

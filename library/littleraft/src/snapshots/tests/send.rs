@@ -12,7 +12,7 @@ use littleraft_core::message::{
 
 use crate::host::TaskKind;
 use crate::status::Event;
-use crate::tests::fixture::{Cluster, ELECTION, Node, SECOND, Settings, TICK, heartbeat};
+use crate::tests::fixture::{Cluster, ELECTION_TIMEOUT, Node, SECOND, Settings, TICK, heartbeat};
 
 struct Leader {
     cluster: Cluster,
@@ -71,7 +71,7 @@ impl Leader {
 
     /// Advances the clock, and describes the opened snapshots and the messages since the last call.
     fn run_after(&mut self, time: Duration) -> String {
-        self.cluster.pass(time);
+        self.cluster.advance(time);
         let mut actions = Vec::new();
         for (_, message) in self.cluster.dropped.drain(..) {
             if let Body::InstallSnapshot(chunk) = message.body {
@@ -149,10 +149,10 @@ fn late_reply_to_an_earlier_snapshot_is_ignored() {
     let mut leader = Leader::sending();
     let earlier = leader.rpc_id;
     leader.reply(Received);
-    assert_eq!(leader.run_after(ELECTION), "open file, probe");
+    assert_eq!(leader.run_after(ELECTION_TIMEOUT), "open file, probe");
     assert_eq!(leader.reply_to(earlier, Received), "");
     assert_eq!(
-        leader.run_after(ELECTION),
+        leader.run_after(ELECTION_TIMEOUT),
         "probe",
         "the transfer should continue"
     );
@@ -162,7 +162,7 @@ fn late_reply_to_an_earlier_snapshot_is_ignored() {
 fn lost_chunk_is_resent() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
-    assert_eq!(leader.run_after(ELECTION - TICK), "");
+    assert_eq!(leader.run_after(ELECTION_TIMEOUT - TICK), "");
     assert_eq!(leader.run_after(TICK), "probe");
     // The chunk must still be in memory, because a view cannot be read backwards.
     leader.node().tasks.hold(TaskKind::ReadSnapshot);
@@ -175,7 +175,7 @@ fn slow_link_gets_each_chunk_once() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
     for _ in 0..20 {
-        assert_eq!(leader.run_after(ELECTION), "probe");
+        assert_eq!(leader.run_after(ELECTION_TIMEOUT), "probe");
     }
     let first = leader.rpc_id;
     assert_eq!(leader.reply(NextOffset(4)), "chunk at 4");
@@ -208,7 +208,7 @@ fn transfer_resumes_after_the_receiver_restarts() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
     leader.disconnect();
-    assert_eq!(leader.run_after(5 * ELECTION), "");
+    assert_eq!(leader.run_after(5 * ELECTION_TIMEOUT), "");
     leader.cluster.restart(leader.follower);
     assert_eq!(
         leader.reconnect(),
@@ -241,7 +241,7 @@ fn snapshot_without_replies_is_given_up() {
 fn rejected_snapshot_is_retried_after_backoff() {
     let mut leader = Leader::sending();
     assert_eq!(leader.reply(Rejected), "");
-    assert_eq!(leader.run_after(10 * ELECTION - TICK), "");
+    assert_eq!(leader.run_after(10 * ELECTION_TIMEOUT - TICK), "");
     assert_eq!(leader.run_after(TICK), "open view, probe");
 }
 
@@ -253,7 +253,7 @@ fn rejected_snapshot_is_not_resent() {
     ] {
         let mut leader = Leader::sending();
         leader.reply(end);
-        assert_eq!(leader.run_after(backoff * ELECTION), next);
+        assert_eq!(leader.run_after(backoff * ELECTION_TIMEOUT), next);
     }
 }
 
@@ -261,8 +261,8 @@ fn rejected_snapshot_is_not_resent() {
 fn unreadable_snapshot_is_retried_after_backoff() {
     let mut leader = Leader::sending();
     leader.reply(Rejected);
-    assert_eq!(leader.run_after(10 * ELECTION), "open view, probe");
-    for backoff in [ELECTION, 2 * ELECTION] {
+    assert_eq!(leader.run_after(10 * ELECTION_TIMEOUT), "open view, probe");
+    for backoff in [ELECTION_TIMEOUT, 2 * ELECTION_TIMEOUT] {
         // The read fails, because this offset is beyond the end.
         assert_eq!(leader.reply(NextOffset(1 << 20)), "");
         assert_eq!(leader.run_after(backoff - TICK), "");
@@ -297,11 +297,11 @@ fn chunks_respect_the_rate_limit() {
 /// Returns a leader with two chunks in flight on a link with a round trip of 100 ms.
 fn on_a_long_link() -> Leader {
     let mut leader = Leader::sending();
-    leader.cluster.pass(SECOND / 10);
+    leader.cluster.advance(SECOND / 10);
     assert_eq!(leader.reply(NextOffset(0)), "chunk at 0");
-    leader.cluster.pass(SECOND / 10);
+    leader.cluster.advance(SECOND / 10);
     assert_eq!(leader.reply(NextOffset(4)), "chunk at 4, chunk at 8");
-    leader.cluster.pass(SECOND / 10);
+    leader.cluster.advance(SECOND / 10);
     leader
 }
 
@@ -316,7 +316,7 @@ fn window_grows_on_a_long_link() {
 #[test]
 fn window_shrinks_when_a_queue_builds() {
     let mut leader = on_a_long_link();
-    leader.cluster.pass(SECOND / 10);
+    leader.cluster.advance(SECOND / 10);
     assert_eq!(leader.reply(NextOffset(12)), "chunk at 12");
 }
 
@@ -333,7 +333,7 @@ fn lost_empty_last_chunk_is_resent() {
     let mut leader = Leader::sending();
     let end = leader.file_length().unwrap();
     assert_eq!(leader.reply(NextOffset(end)), format!("chunk at {end}"));
-    assert_eq!(leader.run_after(ELECTION), "probe");
+    assert_eq!(leader.run_after(ELECTION_TIMEOUT), "probe");
     assert_eq!(leader.reply(NextOffset(end)), format!("chunk at {end}"));
 }
 
@@ -364,7 +364,7 @@ fn snapshot_is_released_even_if_the_last_reply_is_lost() {
         _ => false,
     });
     assert_eq!(cluster.read(follower).unwrap().snapshots_restored, 1);
-    cluster.pass(SECOND);
+    cluster.advance(SECOND);
     let tasks = cluster.nodes[leader].tasks.kinds();
     assert!(!tasks.contains(&TaskKind::ReadSnapshot));
 }
