@@ -212,7 +212,7 @@ impl<M: RawStateMachine> Node<'_, M> {
         }
         let batch_end = self.core.read(|core| self.proposals.batch_deadline(core));
         let timers = self.core.read(|core| self.next_timer(core));
-        let timers = timers.map(|at| at.max(self.pause_detector.deferred_until));
+        let timers = timers.map(|at| at.max(self.pause_detector.deferred_until.unwrap_or(at)));
         let deadline = batch_end.into_iter().chain(timers).min();
         let mut timer = self.env.host.sleep_until(deadline.unwrap_or(u64::MAX));
         poll_fn(|context| {

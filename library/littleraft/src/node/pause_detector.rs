@@ -2,6 +2,8 @@
 
 use littleraft_core::{Now, Raft, State};
 
+use crate::time::nanos;
+
 /// Detects that the Raft thread was delayed, for example because the process was paused or the host
 /// was overloaded.
 ///
@@ -11,22 +13,23 @@ use littleraft_core::{Now, Raft, State};
 #[derive(Default)]
 pub(super) struct PauseDetector {
     /// The monotonic time until which timers are postponed.
-    pub(super) deferred_until: u64,
+    pub(super) deferred_until: Option<u64>,
 }
 
 impl PauseDetector {
     /// Returns whether the timers that are due at `now` must be postponed.
     pub(super) fn must_defer(&mut self, now: Now, raft: &Raft) -> bool {
-        let heartbeat = raft.config().timing.heartbeat.as_nanos() as u64;
+        let heartbeat = nanos(raft.config().timing.heartbeat);
         let is_late = raft
             .deadline()
             .is_some_and(|deadline| deadline < now.monotonic.saturating_sub(heartbeat));
         if !is_late || raft.state() == State::Leader {
-            self.deferred_until = 0;
-        } else if self.deferred_until == 0 {
-            self.deferred_until = now.monotonic + heartbeat;
+            self.deferred_until = None;
+        } else if self.deferred_until.is_none() {
+            self.deferred_until = Some(now.monotonic + heartbeat);
         }
-        now.monotonic < self.deferred_until
+        self.deferred_until
+            .is_some_and(|until| now.monotonic < until)
     }
 }
 
