@@ -88,8 +88,11 @@ fn read_sessions(stream: &mut dyn Read) -> io::Result<Sessions> {
     let length = u64::from(u32::from_le_bytes(length));
     let mut sessions = Vec::new();
     stream.take(length).read_to_end(&mut sessions)?;
-    let sessions = Sessions::from_bytes(sessions.into());
-    sessions.map_err(|_| invalid("the snapshot is corrupt: cannot decode its sessions"))
+    Sessions::from_bytes(sessions.into()).map_err(|error| {
+        invalid(&format!(
+            "the snapshot is corrupt: cannot decode its sessions: {error}"
+        ))
+    })
 }
 
 fn invalid(text: &str) -> io::Error {
