@@ -74,6 +74,7 @@ fn idle_replica_stops_when_its_directory_is_deleted_renamed_or_replaced() {
         |data, other| fs::rename(data, other),
         |link, copy| {
             Command::new("cp").arg("-aL").args([link, copy]).status()?;
+            assert!(copy.join("identity").exists(), "the copy has failed");
             // Renaming a symbolic link replaces the directory atomically.
             symlink(copy, link.with_extension("new"))?;
             fs::rename(link.with_extension("new"), link)
