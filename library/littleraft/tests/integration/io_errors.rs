@@ -110,7 +110,7 @@ impl Host {
         builder.start_any(prepared(machine)).unwrap()
     }
 
-    fn start_alone(&self, dir: &TempDir) -> Replica<Faulty> {
+    fn start_sole_member(&self, dir: &TempDir) -> Replica<Faulty> {
         let builder = test_builder(1)
             .members([(1, "")])
             .data_dir(dir.path().join("data"));
@@ -145,7 +145,7 @@ fn failed_command_is_retried_without_repeating_others() {
     let _time = VirtualTime::start();
     let host = Host::default();
     let dir = TempDir::new().unwrap();
-    let replica = host.start_alone(&dir);
+    let replica = host.start_sole_member(&dir);
     host.fault.set(Operation::Apply, ErrorKind::Other);
     let commands = ["first", "write"].map(|command| replica.propose(command.into()));
     assert_eq!(await_pause(&replica).kind, ErrorKind::Other);
@@ -166,7 +166,7 @@ fn commit_is_retried_on_a_full_disk() {
     let _time = VirtualTime::start();
     let host = Host::default();
     let dir = TempDir::new().unwrap();
-    let replica = host.start_alone(&dir);
+    let replica = host.start_sole_member(&dir);
     host.fault.set(Operation::Commit, ErrorKind::StorageFull);
     let command = replica.propose("write".into());
     await_pause(&replica);
@@ -181,7 +181,7 @@ fn read_when_sees_no_uncommitted_state_during_a_pause() {
     let _time = VirtualTime::start();
     let host = Host::default();
     let dir = TempDir::new().unwrap();
-    let replica = host.start_alone(&dir);
+    let replica = host.start_sole_member(&dir);
     let read_count = || {
         replica.read_when(|machine| (machine.counter.count > 0).then_some(machine.counter.count))
     };
@@ -202,7 +202,7 @@ fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
     let _time = VirtualTime::start();
     let host = Host::default();
     let dir = TempDir::new().unwrap();
-    let replica = host.start_alone(&dir);
+    let replica = host.start_sole_member(&dir);
     host.fault.set(Operation::Apply, ErrorKind::StorageFull);
     let command = replica.propose("write".into());
     await_pause(&replica);
@@ -210,7 +210,7 @@ fn paused_replica_stops_and_applies_the_entry_after_a_restart() {
     assert!(matches!(wait(command), Err(ProposeError::Unknown(_))));
 
     host.fault.clear();
-    let replica = host.start_alone(&dir);
+    let replica = host.start_sole_member(&dir);
     assert_eq!(count(&replica), 1);
     stop([replica]);
 }
@@ -224,7 +224,7 @@ fn corruption_and_failed_sync_stop_the_replica() {
     ] {
         let host = Host::default();
         let dir = TempDir::new().unwrap();
-        let replica = host.start_alone(&dir);
+        let replica = host.start_sole_member(&dir);
         host.fault.set(operation, kind);
         assert!(wait(replica.propose("write".into())).is_err());
         until_some("the replica to stop", || replica.status().stopped);

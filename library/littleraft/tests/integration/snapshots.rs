@@ -68,7 +68,7 @@ impl Snapshot for Counter {
     }
 }
 
-fn alone(disk: &MemoryDisk) -> Builder<Counter> {
+fn sole_member(disk: &MemoryDisk) -> Builder<Counter> {
     test_builder::<Counter>(1)
         .members([(1, "")])
         .disk(disk.clone())
@@ -80,7 +80,7 @@ fn commands_are_applied_while_snapshot_is_written() {
     let _watchdog = Watchdog::start();
     let machine = Counter::default();
     let disk = MemoryDisk::new();
-    let builder = alone(&disk).config(test_config(|config| config.snapshot_entries = 10));
+    let builder = sole_member(&disk).config(test_config(|config| config.snapshot_entries = 10));
     let replica = builder
         .start(prepared(machine.clone()))
         .expect("replica should start");
@@ -102,7 +102,7 @@ fn commands_are_applied_while_snapshot_is_written() {
         is_compacted(&replica, 1)
     });
     stop([replica]);
-    let replica = alone(&disk).start(Counter::default);
+    let replica = sole_member(&disk).start(Counter::default);
     let replica = replica.expect("replica should start");
     assert_eq!(wait(replica.propose("+1".into())), Ok(101));
 }
@@ -112,7 +112,7 @@ fn snapshot_is_triggered_by_log_size() {
     let _watchdog = Watchdog::start();
     let machine = Counter::default();
     machine.may_write.store(true, Ordering::SeqCst);
-    let builder = alone(&MemoryDisk::new()).config(test_config(|config| {
+    let builder = sole_member(&MemoryDisk::new()).config(test_config(|config| {
         config.snapshot_bytes = 100_000..=100_000
     }));
     let replica = builder
@@ -135,7 +135,7 @@ fn snapshots_resume_after_a_failure() {
         fails_next_write: Arc::new(true.into()),
         ..Counter::default()
     };
-    let replica = alone(&MemoryDisk::new())
+    let replica = sole_member(&MemoryDisk::new())
         .start(prepared(counter))
         .expect("replica should start");
     assert_eq!(wait(replica.propose(Bytes::new())), Ok(1));
