@@ -24,9 +24,10 @@ func main() {
 }
 
 func configCenter(ctx context.Context, client *clientv3.Client) {
-	good, err := client.Put(ctx, "config/limit", "100")
+	put, err := client.Put(ctx, "config/limit", "100")
 	check(err)
-	next := clientv3.WithRev(good.Header.Revision + 1)
+	revision := put.Header.Revision
+	next := clientv3.WithRev(revision + 1)
 	changes := client.Watch(ctx, "config/", clientv3.WithPrefix(), next)
 
 	_, err = client.Put(ctx, "config/limit", "0")
@@ -34,7 +35,7 @@ func configCenter(ctx context.Context, client *clientv3.Client) {
 	change := (<-changes).Events[0].Kv
 	fmt.Printf("%s is now %s\n", change.Key, change.Value)
 
-	old, err := client.Get(ctx, "config/limit", clientv3.WithRev(good.Header.Revision))
+	old, err := client.Get(ctx, "config/limit", clientv3.WithRev(revision))
 	check(err)
 	_, err = client.Put(ctx, "config/limit", string(old.Kvs[0].Value))
 	check(err)
@@ -59,7 +60,13 @@ func lock(ctx context.Context, client *clientv3.Client) {
 	check(err)
 	lock := concurrency.NewMutex(session, "report")
 	check(lock.Lock(ctx))
-	fmt.Println("nobody else writes the report")
+	write := clientv3.OpPut("daily-report", "done")
+	response, err := client.Txn(ctx).If(lock.IsOwner()).Then(write).Commit()
+	check(err)
+	if !response.Succeeded {
+		log.Fatal("the lock was lost")
+	}
+	fmt.Println("wrote the report")
 	check(lock.Unlock(ctx))
 	check(session.Close())
 }

@@ -1,7 +1,8 @@
 //! Common use cases with the `etcd-client` crate. apps/docs/recipes.md quotes this file.
 
 use etcd_client::{
-    Client, Error, GetOptions, LockOptions, PutOptions, ResignOptions, WatchOptions,
+    Client, Compare, CompareOp, Error, GetOptions, LockOptions, PutOptions, ResignOptions, Txn,
+    TxnOp, WatchOptions,
 };
 
 #[tokio::main]
@@ -15,23 +16,23 @@ async fn main() -> Result<(), Error> {
 }
 
 async fn config_center(mut client: Client) -> Result<(), Error> {
-    let good = client.put("config/limit", "100", None).await?;
-    let good = good.header().expect("missing header").revision();
+    let put = client.put("config/limit", "100", None).await?;
+    let revision = put.header().expect("missing header").revision();
     let options = WatchOptions::new().with_prefix();
-    let options = options.with_start_revision(good + 1);
+    let options = options.with_start_revision(revision + 1);
     let mut changes = client.watch("config/", Some(options)).await?;
 
     client.put("config/limit", "0", None).await?;
-    while let Some(answer) = changes.message().await? {
-        let Some(change) = answer.events().first().and_then(|e| e.kv()) else {
+    while let Some(response) = changes.message().await? {
+        let Some(change) = response.events().first().and_then(|e| e.kv()) else {
             continue; // the first response only confirms the watch
         };
         println!("{} is now {}", change.key_str()?, change.value_str()?);
         break;
     }
 
-    let then = GetOptions::new().with_revision(good);
-    let old = client.get("config/limit", Some(then)).await?;
+    let at_revision = GetOptions::new().with_revision(revision);
+    let old = client.get("config/limit", Some(at_revision)).await?;
     client
         .put("config/limit", old.kvs()[0].value(), None)
         .await?;
@@ -49,8 +50,11 @@ async fn service_discovery(mut client: Client) -> Result<(), Error> {
     for service in services.kvs() {
         println!("mail is at {}", service.value_str()?);
     }
-    let (mut keeper, _answers) = client.lease_keep_alive(lease).await?;
-    keeper.keep_alive().await?; // at least every 10 seconds, as long as the service works
+    let (mut keeper, mut responses) = client.lease_keep_alive(lease).await?;
+    // Repeat this every 3 seconds, a third of the TTL, while the service is healthy.
+    keeper.keep_alive().await?;
+    let ttl = responses.message().await?.map(|response| response.ttl());
+    assert!(ttl.is_some_and(|ttl| ttl > 0), "the lease was not renewed");
     client.lease_revoke(lease).await?;
     Ok(())
 }
@@ -59,7 +63,12 @@ async fn lock(mut client: Client) -> Result<(), Error> {
     let lease = client.lease_grant(10, None).await?.id();
     let leased = LockOptions::new().with_lease(lease);
     let lock = client.lock("report", Some(leased)).await?;
-    println!("nobody else writes the report"); // as long as the lease is kept alive
+    // During longer work, renew the lease every 3 seconds.
+    let is_owner = Compare::create_revision(lock.key(), CompareOp::Greater, 0);
+    let write = TxnOp::put("daily-report", "done", None);
+    let txn = Txn::new().when([is_owner]).and_then([write]);
+    assert!(client.txn(txn).await?.succeeded(), "the lock was lost");
+    println!("wrote the report");
     client.unlock(lock.key()).await?;
     client.lease_revoke(lease).await?;
     Ok(())
@@ -67,11 +76,11 @@ async fn lock(mut client: Client) -> Result<(), Error> {
 
 async fn election(mut client: Client) -> Result<(), Error> {
     let lease = client.lease_grant(10, None).await?.id();
-    let won = client.campaign("leader", "one", lease).await?;
+    let campaign = client.campaign("leader", "one", lease).await?;
     let leader = client.leader("leader").await?;
     let name = leader.kv().expect("missing leader").value_str()?;
-    println!("the leader is {name}"); // as long as it keeps the lease alive
-    let key = won.leader().expect("missing leader key").clone();
+    println!("the leader is {name}"); // renew the lease every 3 seconds
+    let key = campaign.leader().expect("missing leader key").clone();
     let resign = ResignOptions::new().with_leader(key);
     client.resign(Some(resign)).await?;
     client.lease_revoke(lease).await?;
