@@ -34,6 +34,7 @@ add_member() { read -r "client_url[$1]" "peer_url[$1]" < <(cluster add "$@"); }
 # ETCDCTL_ENDPOINTS. `witness` is Little Raft with `three` as a witness.
 start_cluster() {
   local name command
+  [[ $1 =~ ^(ours|etcd|witness)$ ]] || fail "unknown kind of cluster: $1; expected ours, etcd or witness"
   [ -v 'client_url[one]' ] || for name in one two three; do add_member $name; done
   if [ "$1" = etcd ]; then command=("$(.ci/install-etcd)"); else command=("$LITTLE_RAFT" serve); fi
   [ "$1" != witness ] || command+=(--initial-witnesses three)
@@ -56,9 +57,12 @@ find_leader() { leader=$(cluster leader) && [ -n "$leader" ]; }
 # Kills the leader and restarts it immediately.
 kill_leader() { find_leader && cluster kill "$leader" && cluster start "$leader"; }
 
-# kill_leaders_until_exit PID: kills the leader every ten seconds until PID exits.
+# kill_leaders_until_exit PID: kills the leader every ten seconds until PID exits, except while
+# there is no leader. $dir/killed lists the killed members.
 kill_leaders_until_exit() {
-  while ! timeout 10 tail --pid "$1" -f /dev/null; do kill_leader || true; done
+  while ! timeout 10 tail --pid "$1" -f /dev/null; do
+    if kill_leader; then echo "$leader" >>"$dir/killed"; fi
+  done
 }
 
 # start_process NAME COMMAND...: runs COMMAND in the background, with its output in $dir/NAME.log.
