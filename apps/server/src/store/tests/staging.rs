@@ -139,6 +139,15 @@ fn corrupt_staged_file_is_treated_as_missing() {
     assert_eq!(keys(&store), 1);
 }
 
+/// Otherwise, a staged file would appear to be missing, which the library treats as corruption.
+#[test]
+fn store_does_not_open_if_its_directory_cannot_be_listed() {
+    let dir = TempDir::new().unwrap();
+    let disk = crate::store::disk::Disk::open(&store_file(&dir)).unwrap();
+    let opened = Store::in_directory(disk, "/dev/null/store.redb".as_ref());
+    assert!(matches!(opened, Err(crate::store::StoreError::Io { .. })));
+}
+
 /// Simulates a process that exited before the library saved the first file's name.
 #[test]
 fn orphaned_staged_file_is_removed_by_the_next_snapshot() {
