@@ -191,7 +191,10 @@ impl Store {
 
     fn in_directory(disk: Disk, path: &Path) -> Result<Self, StoreError> {
         let mut store = Self::load(disk, Maintenance::start)?;
-        store.staging = Some(Staging::next_to(path).into());
+        let staging = Staging::next_to(path).map_err(|error| {
+            StoreError::from_redb(path, "list the directory of", redb::Error::Io(error))
+        })?;
+        store.staging = Some(staging.into());
         Ok(store)
     }
 

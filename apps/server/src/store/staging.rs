@@ -57,21 +57,28 @@ pub(super) struct NewFile {
 
 impl Staging {
     /// Finds the received snapshot files in the store's directory and removes any incomplete file.
-    pub(super) fn next_to(store: &Path) -> Self {
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the directory cannot be listed.
+    pub(super) fn next_to(store: &Path) -> io::Result<Self> {
         let dir = store.with_file_name(".");
         // If removal fails, receiving the next snapshot also fails and reports the error.
         drop(remove(&dir.join(ARRIVING)));
-        let files = fs::read_dir(&dir).into_iter().flatten().flatten();
-        let names = files.filter_map(|file| file.file_name().into_string().ok());
-        let received = names.filter_map(|name| {
-            Some(ReceivedSnapshot {
-                index: index_in(&name)?,
-                name,
-                loaded: None,
-            })
-        });
-        let received = Mutex::new(received.collect());
-        Self { dir, received }
+        let mut received = Vec::new();
+        for file in fs::read_dir(&dir)? {
+            if let Ok(name) = file?.file_name().into_string()
+                && let Some(index) = index_in(&name)
+            {
+                received.push(ReceivedSnapshot {
+                    name,
+                    index,
+                    loaded: None,
+                });
+            }
+        }
+        let received = Mutex::new(received);
+        Ok(Self { dir, received })
     }
 
     /// Takes the received file named `name`.
