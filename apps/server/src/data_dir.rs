@@ -83,7 +83,7 @@ pub(crate) fn store_file_in(state_dir: &Path) -> PathBuf {
     state_dir.join(STORE_FILE)
 }
 
-/// Returns whether the directory contains a log.
+/// Returns whether the directory contains a log, or `false` on an I/O error.
 pub(crate) fn has_log(data_dir: &Path) -> bool {
     data_dir.join("manifest").exists()
 }
@@ -114,11 +114,14 @@ pub(crate) fn claim(data_dir: &Path, is_witness: bool) -> Result<(), DirError> {
     check_layout(data_dir)?;
     create_dir(data_dir).map_err(failed)?;
     let marker = data_dir.join("witness");
+    let has_marker = marker.try_exists().map_err(failed)?;
     match is_witness {
-        true if store_file(data_dir).exists() => Err(DirError::HasData(data_dir.into())),
-        true if marker.exists() => Ok(()),
+        true if store_file(data_dir).try_exists().map_err(failed)? => {
+            Err(DirError::HasData(data_dir.into()))
+        }
+        true if has_marker => Ok(()),
         true => write(&marker, WITNESS_MARKER).map_err(failed),
-        false if marker.exists() => Err(DirError::IsWitness(data_dir.into())),
+        false if has_marker => Err(DirError::IsWitness(data_dir.into())),
         false => create_dir(&state_dir(data_dir)).map_err(failed),
     }
 }

@@ -118,10 +118,14 @@ pub enum StoreError {
     },
     /// The log contains an unknown command, possibly proposed by a newer version of the server.
     /// Skipping the command would make this replica diverge from the other replicas.
-    #[error("log entry {position} contains an unknown command; upgrade to a newer version")]
+    #[error(
+        "log entry {position} contains an unknown command ({reason}); upgrade to a newer version"
+    )]
     UnknownCommand {
         /// The position of the entry.
         position: LogId,
+        /// The reason why the command cannot be decoded.
+        reason: String,
     },
     /// An I/O operation failed.
     #[error("cannot {action} the store {path}: {source}; {}", remedy(source))]

@@ -291,15 +291,16 @@ impl Store {
         if shared.health().failure().is_some() {
             return Err(Rejection::Corrupt);
         }
-        let Ok(Command {
-            kind: Some(kind),
+        let unknown = |reason: String| {
+            let error = StoreError::UnknownCommand { position, reason };
+            shared.health().fail(error)
+        };
+        let Command {
+            kind,
             limits,
             caller,
-        }) = Command::decode(command.clone())
-        else {
-            let unknown = StoreError::UnknownCommand { position };
-            return Err(shared.health().fail(unknown).into());
-        };
+        } = Command::decode(command.clone()).map_err(|error| unknown(error.to_string()))?;
+        let kind = kind.ok_or_else(|| unknown("unrecognized type".into()))?;
         permissions::permit(&state, &caller.unwrap_or_default(), &kind)?;
         execute::apply(&mut state, &shared.disk, time, kind, Budget::new(limits))
     }

@@ -46,9 +46,17 @@ async fn warn_before_expiry(source: CertificateSource) {
     let mut warnings = Warnings::default();
     loop {
         let read = source.clone();
-        let expiries = tokio::task::spawn_blocking(move || expiries(&read)).await;
+        let expiries = match tokio::task::spawn_blocking(move || expiries(&read)).await {
+            Ok(expiries) => expiries,
+            // The runtime is shutting down.
+            Err(error) if error.is_cancelled() => return,
+            Err(error) => {
+                tracing::error!("cannot check the expiry of {}: {error}", source.flag);
+                Vec::new()
+            }
+        };
         let now = OffsetDateTime::now_utc();
-        if let Some(warning) = warnings.due(&source, &expiries.unwrap_or_default(), now) {
+        if let Some(warning) = warnings.due(&source, &expiries, now) {
             tracing::warn!("{warning}");
         }
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -57,7 +65,10 @@ async fn warn_before_expiry(source: CertificateSource) {
 
 fn expiries(source: &CertificateSource) -> Vec<Expiry> {
     let expiry = |der: &[u8]| {
-        let (_, certificate) = parse_x509_certificate(der).ok()?;
+        let (_, certificate) = parse_x509_certificate(der)
+            // This is not a warning, because it would be repeated on every scrape.
+            .inspect_err(|error| tracing::debug!("invalid certificate in {}: {error}", source.flag))
+            .ok()?;
         Some(Expiry {
             subject: certificate.subject().to_string(),
             serial: certificate.raw_serial_as_string(),
