@@ -30,11 +30,12 @@ pub fn chunks(
     Box::pin(unfold(Some((range, work)), move |rest| async move {
         let (mut range, work) = rest?;
         let is_long = range.is_long();
-        let read = move || Ok((range.next()?, range));
+        let read = move || Ok((range.next().transpose()?, range));
         let read = work.read(origin, is_long, read).await;
         Some(match read {
             Err(status) => (Err(status), None),
-            Ok((mut chunk, range)) => {
+            Ok((chunk, range)) => {
+                let mut chunk = chunk?;
                 let is_last = chunk.header.is_some();
                 chunk.header = is_last.then_some(header);
                 let range_response = Some(chunk);

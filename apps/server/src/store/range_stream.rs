@@ -15,7 +15,9 @@ use crate::command::Caller;
 /// The target size of a chunk in bytes.
 pub const CHUNK_BYTES: usize = 256 << 10;
 
-/// A range that is read in chunks.
+/// An iterator over the chunks of a range. The last chunk has a header and the total number of keys
+/// in the range. The iterator ends with an error if the revision has since been compacted or the
+/// store is corrupt.
 pub struct RangeStream {
     reader: Reader,
     /// The store's revision when the stream was opened.
@@ -26,6 +28,7 @@ pub struct RangeStream {
     remaining: usize,
     /// The number of keys that were returned.
     count: i64,
+    is_finished: bool,
 }
 
 /// The keys of the next chunk.
@@ -64,6 +67,7 @@ impl Reader {
                 limit(&request)
             },
             count: 0,
+            is_finished: false,
             rest: RangeRequest {
                 revision: horizon.resolve(request.revision)?,
                 ..request
@@ -83,12 +87,7 @@ impl RangeStream {
         self.reader.is_long_range(&self.rest)
     }
 
-    /// Reads the next chunk. The last chunk has a header and the total number of keys in the range.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the revision has since been compacted or the store is corrupt.
-    pub fn next(&mut self) -> Result<RangeResponse, Rejection> {
+    fn read_chunk(&mut self) -> Result<RangeResponse, Rejection> {
         let selected = self.select()?;
         let mut chunk = RangeResponse::default();
         for found in selected.found {
@@ -145,5 +144,19 @@ impl RangeStream {
             // As for every read, the view is opened under the lock.
             view: self.reader.shared.disk.view()?,
         })
+    }
+}
+
+impl Iterator for RangeStream {
+    type Item = Result<RangeResponse, Rejection>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.is_finished {
+            return None;
+        }
+        let result = self.read_chunk();
+        let has_more = result.as_ref().is_ok_and(|chunk| chunk.header.is_none());
+        self.is_finished = !has_more;
+        Some(result)
     }
 }

@@ -42,7 +42,8 @@ fn keys_only_range_reads_no_values() {
         let before = file.read_bytes();
         assert_eq!(reader.range(&keys_only).unwrap().0, expected);
         let stream = reader.range_stream(&Caller::default(), keys_only);
-        assert_eq!(stream.unwrap().next().unwrap().kvs, expected.kvs);
+        let chunk = stream.unwrap().next().unwrap().unwrap();
+        assert_eq!(chunk.kvs, expected.kvs);
         let read = file.read_bytes() - before;
         assert!(read < VALUE_BYTES, "{read} bytes were read");
     }

@@ -25,11 +25,12 @@ fn open_stream(reader: &Reader, request: RangeRequest) -> RangeStream {
 }
 
 /// Merges the chunks, as clients do.
-fn merged(mut stream: RangeStream) -> (RangeResponse, usize) {
+fn merged(stream: RangeStream) -> (RangeResponse, usize) {
     let mut all = RangeResponse::default();
     let mut chunks = 0;
-    while all.header.is_none() {
-        let chunk = stream.next().unwrap();
+    for chunk in stream {
+        assert!(all.header.is_none(), "chunk after the last one");
+        let chunk = chunk.unwrap();
         let bytes: usize = chunk.kvs.iter().map(|kv| kv.value.len()).sum();
         assert!(bytes < 300_000, "{bytes} bytes in one chunk");
         all.kvs.extend(chunk.kvs);
@@ -107,8 +108,8 @@ fn stream_ignores_later_writes_and_fails_after_compaction() {
     let reader = store.reader();
     let mut one = open_stream(&reader, all());
     let mut other = open_stream(&reader, all());
-    one.next().unwrap();
-    other.next().unwrap();
+    one.next().unwrap().unwrap();
+    other.next().unwrap().unwrap();
     store.apply(put("key98", "new")).unwrap();
     store.apply(put("key99+", "new")).unwrap();
     store.apply(Kind::DeleteRange(delete("key99", ""))).unwrap();
@@ -121,5 +122,6 @@ fn stream_ignores_later_writes_and_fails_after_compaction() {
         (&b"key99"[..], VALUE_BYTES)
     );
     store.apply(compact(reader.revision())).unwrap();
-    assert_eq!(other.next(), Err(Rejection::Compacted));
+    assert_eq!(other.next(), Some(Err(Rejection::Compacted)));
+    assert_eq!(other.next(), None);
 }
