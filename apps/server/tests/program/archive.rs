@@ -92,7 +92,7 @@ fn try_command(args: &[&str]) -> Result<String, String> {
 
 /// Bootstraps a server without the archive, so that it is not checked, and then enables it.
 fn start_then_enable(archive: &Archive, flags: &[&str]) -> Server {
-    let mut server = Server::single_with(&[&archive.flags()[4..], flags].concat());
+    let mut server = Server::single_with(flags);
     retry(&server.client_url, &["get", "key"]);
     server.kill();
     server.set_flag("--archive-url", &archive.url);
@@ -315,7 +315,9 @@ fn archive_lag_is_reported_in_status_metrics_dashboard_and_log() {
         .expect("path should have a parent");
     fs::write(obstacle, "a file in place of the store's directory").expect("write should succeed");
     let dashboard_flag = format!("--listen-dashboard-urls=http://{dashboard}");
-    let server = start_then_enable(&archive, &[&dashboard_flag]);
+    // The archive counts as lagging after five times this limit. With a shorter one, it might never
+    // count as up to date on a busy host.
+    let server = start_then_enable(&archive, &["--archive-max-lag=1s", &dashboard_flag]);
     retry(&server.client_url, &["put", "key", "it is taken"]);
 
     let is_reported = || {
@@ -716,7 +718,7 @@ fn recover_reports_a_later_cluster_and_rejects_an_empty_archive() {
     let advice = "recovering it is better than a restore";
     assert!(recover(&archive).unwrap().contains(advice));
 
-    let later = start_then_enable(&archive, &[]);
+    let later = start_then_enable(&archive, &archive.flags()[4..]);
     archive.put(&later.client_url, "new");
     let output = recover(&archive).unwrap();
     assert!(
