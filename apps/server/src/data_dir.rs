@@ -147,7 +147,7 @@ pub(crate) fn private_options() -> OpenOptions {
 
 /// Creates an empty file with owner-only permissions. An existing file is removed first, because it
 /// may be readable by other users.
-pub(crate) fn create(path: &Path) -> io::Result<File> {
+pub(crate) fn create_private_file(path: &Path) -> io::Result<File> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
         _ => private_options().create_new(true).open(path),
@@ -157,7 +157,7 @@ pub(crate) fn create(path: &Path) -> io::Result<File> {
 /// Writes and syncs a small file with owner-only permissions, creating its directory if necessary.
 pub(crate) fn write(path: &Path, text: &str) -> io::Result<()> {
     path.parent().map_or(Ok(()), create_dir)?;
-    let mut file = create(path)?;
+    let mut file = create_private_file(path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()
 }

@@ -57,7 +57,7 @@ impl Auth for Api {
         &self,
         request: Request<AuthenticateRequest>,
     ) -> Result<Response<AuthenticateResponse>, Status> {
-        let connection = Connection::of(request.extensions()).clone();
+        let connection = Connection::from_extensions(request.extensions()).clone();
         let (header, AuthenticateRequest { name, password }) =
             self.sync_auth_state(request).await?;
         let auth = self.reader.auth();
@@ -81,7 +81,7 @@ impl Auth for Api {
         &self,
         mut request: Request<AuthUserAddRequest>,
     ) -> Result<Response<AuthUserAddResponse>, Status> {
-        let origin = Connection::of(request.extensions()).origin;
+        let origin = Connection::from_extensions(request.extensions()).origin;
         let added = request.get_mut();
         let password = std::mem::take(&mut added.password);
         added.hashed_password = match added.options {
@@ -96,7 +96,7 @@ impl Auth for Api {
         &self,
         mut request: Request<AuthUserChangePasswordRequest>,
     ) -> Result<Response<AuthUserChangePasswordResponse>, Status> {
-        let origin = Connection::of(request.extensions()).origin;
+        let origin = Connection::from_extensions(request.extensions()).origin;
         let changed = request.get_mut();
         let password = std::mem::take(&mut changed.password);
         changed.hashed_password = if password.is_empty() {

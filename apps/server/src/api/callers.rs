@@ -73,7 +73,7 @@ pub struct Credentials {
 
 impl Credentials {
     /// Extracts the credentials from a request's headers and extensions.
-    pub fn of(headers: &HeaderMap, extensions: &Extensions) -> Self {
+    pub fn from_request(headers: &HeaderMap, extensions: &Extensions) -> Self {
         let connection = extensions.get::<Connection>();
         let token = headers.get("token").or(headers.get(AUTHORIZATION));
         Self {
@@ -111,7 +111,7 @@ impl Api {
         if !auth.enabled || level == AccessLevel::All {
             return Ok(Caller::default());
         }
-        let credentials = Credentials::of(&request.headers, &request.extensions);
+        let credentials = Credentials::from_request(&request.headers, &request.extensions);
         let caller = self.caller(&auth, &credentials)?;
         let effective_permissions = auth.effective_permissions(&caller).map_err(rejected)?;
         if level == AccessLevel::Root {
@@ -123,12 +123,12 @@ impl Api {
     /// Marks the connection as authenticated if this request has valid credentials or
     /// authentication is disabled.
     pub(super) fn update_auth_state(&self, request: &Parts) {
-        let auth_state = &Connection::of(&request.extensions).auth_state;
+        let auth_state = &Connection::from_extensions(&request.extensions).auth_state;
         if !auth_state.is_anonymous() {
             return;
         }
         let auth = self.reader.auth();
-        let credentials = Credentials::of(&request.headers, &request.extensions);
+        let credentials = Credentials::from_request(&request.headers, &request.extensions);
         let caller = self.caller(&auth, &credentials).unwrap_or_default();
         if !auth.enabled || auth.user(&caller.user).is_some() {
             auth_state.mark_authenticated();

@@ -52,7 +52,7 @@ fn metrics_route<S: Send + Sync + 'static>(
 ) -> MethodRouter<Arc<S>> {
     let queue = Arc::new(Queue::new(1));
     get(async move |State(state): State<Arc<S>>, request: Request| {
-        let origin = Connection::of(request.extensions()).origin;
+        let origin = Connection::from_extensions(request.extensions()).origin;
         let write = move || {
             let (metrics, status) = source(&state);
             metrics.render(&status)

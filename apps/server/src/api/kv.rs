@@ -230,5 +230,5 @@ impl Api {
 
 /// Returns the connection of a request.
 pub(super) fn connection<T>(request: &Request<T>) -> Connection {
-    Connection::of(request.extensions()).clone()
+    Connection::from_extensions(request.extensions()).clone()
 }

@@ -37,7 +37,7 @@ impl Api {
         request: Request,
         next: &Handler,
     ) -> Result<Response, Status> {
-        let origin = Connection::of(request.extensions()).origin;
+        let origin = Connection::from_extensions(request.extensions()).origin;
         let (head, body) = request.into_parts();
         // Each frame of the body is one message.
         let message = body.into_data_stream().next().await.transpose();

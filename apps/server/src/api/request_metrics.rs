@@ -103,7 +103,7 @@ impl MethodCounters {
             method: Arc::clone(method),
             started_at: Instant::now(),
             code: CANCELED,
-            span: traces.and_then(|tracer| tracer.begin(name, request.headers())),
+            span: traces.and_then(|tracer| tracer.start_span(name, request.headers())),
         };
         let request = request.map(|body| counted(body, &self.received, None));
         let response = handle(request).await.unwrap_or_else(Status::into_http);

@@ -24,7 +24,8 @@ impl Watch for Watches {
     ) -> Result<Response<Responses>, Status> {
         let needs_leader = requires_leader(request.metadata().as_ref());
         let termination = Box::pin(self.0.terminator.wait(needs_leader));
-        let credentials = Credentials::of(request.metadata().as_ref(), request.extensions());
+        let credentials =
+            Credentials::from_request(request.metadata().as_ref(), request.extensions());
         let requests = request.into_inner();
         let api = Arc::clone(&self.0);
         let permit = Box::new(move |filter: &EventFilter| api.permit_watch(&credentials, filter));

@@ -116,7 +116,8 @@ fn save(connection: &Connection, args: &SaveArgs) -> Result<(), SnapshotError> {
     let mut name = args.file.as_os_str().to_owned();
     name.push(".part");
     let partial = PathBuf::from(name);
-    let mut out = data_dir::create(&partial).map_err(|error| file_error(&partial, error))?;
+    let mut out =
+        data_dir::create_private_file(&partial).map_err(|error| file_error(&partial, error))?;
     let received = receive_backup(connection, |chunk| {
         out.write_all(&chunk)
             .map_err(|error| file_error(&partial, error))
@@ -147,7 +148,7 @@ fn check(path: &Path) -> io::Result<Backup> {
 /// Replaces the backup file with a copy in etcd's format. The original file stays readable through
 /// its open handle.
 fn convert(backup: Backup, path: &Path) -> io::Result<()> {
-    let mut out = data_dir::create(path)?;
+    let mut out = data_dir::create_private_file(path)?;
     backup.write_for_etcd(&mut out)?;
     out.sync_all()?;
     check(path).map(drop)

@@ -173,7 +173,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Returns the connection stored in a request's extensions.
-    pub fn of(extensions: &Extensions) -> &Self {
+    pub fn from_extensions(extensions: &Extensions) -> &Self {
         extensions
             .get()
             .expect("every request should have a connection")

@@ -135,7 +135,7 @@ async fn require_user(State(members): State<Members>, request: Request, next: Ne
         return next.run(request).await;
     }
     let api = &members.api;
-    let connection = connections::Connection::of(request.extensions());
+    let connection = connections::Connection::from_extensions(request.extensions());
     match user(api, connection, request.headers()).await {
         Ok(Some(User { name, auth_version })) => {
             *members.user.lock() = name;

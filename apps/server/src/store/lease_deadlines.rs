@@ -74,7 +74,7 @@ pub struct Deadlines {
 
 impl Deadlines {
     /// Starts or restarts a lease's TTL.
-    pub fn begin(&mut self, lease: &Lease, now: u64) {
+    pub fn start_ttl(&mut self, lease: &Lease, now: u64) {
         self.set(lease.id, lease.ttl, now);
     }
 
@@ -180,7 +180,7 @@ impl Store {
             };
             let time = leases.deadlines.time(&lease, query.time);
             if request.renew && !leases.deadlines.expiring.contains(id) {
-                leases.deadlines.begin(&lease, query.time);
+                leases.deadlines.start_ttl(&lease, query.time);
             }
             time
         });

@@ -37,7 +37,7 @@ impl Leases {
     pub fn new(all: OrdMap<i64, Lease>) -> Self {
         let mut deadlines = Deadlines::default();
         for lease in all.values() {
-            deadlines.begin(lease, 0);
+            deadlines.start_ttl(lease, 0);
         }
         Self {
             deadlines,
@@ -85,7 +85,7 @@ impl Leases {
 
     /// Adds a lease whose TTL starts at `now`.
     pub fn add(&mut self, lease: Lease, now: u64) {
-        self.deadlines.begin(&lease, now);
+        self.deadlines.start_ttl(&lease, now);
         self.all.insert(lease.id, lease);
     }
 

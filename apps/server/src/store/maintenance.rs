@@ -201,10 +201,10 @@ fn work(shared: &Shared, signal: &Signal, mut defragmenter: Defragmenter) {
             Err(_) => is_running = false,
         }
         signal.finish_round();
-        shared.rounds.send_replace(false);
+        shared.maintenance_exited.send_replace(false);
     }
     signal.mark_exited();
-    shared.rounds.send_replace(true);
+    shared.maintenance_exited.send_replace(true);
 }
 
 /// Waits until the disk has enough space. Returns `false` if the store is stopped while waiting.

@@ -125,10 +125,11 @@ pub struct Reader {
 }
 
 struct Shared {
+    /// This lock is not poisoned by a panic, so reads continue while the replica stops.
     state: RwLock<State>,
     disk: Disk,
-    /// Updated after each maintenance round. The value is `true` once the thread has exited.
-    rounds: watch::Sender<bool>,
+    /// Whether the maintenance thread has exited. Subscribers are also notified after each round.
+    maintenance_exited: watch::Sender<bool>,
     long_scans: LongScans,
     /// The latest committed revision.
     latest_revision: watch::Sender<i64>,
@@ -138,7 +139,6 @@ struct Shared {
 }
 
 impl Shared {
-    // A panic while the lock is held stops the replica, but reads may continue.
     fn read(&self) -> RwLockReadGuard<'_, State> {
         self.state.read()
     }
@@ -156,12 +156,12 @@ impl Shared {
 
     /// Notifies subscribers of a commit.
     fn notify_commit(&self, revision: i64, first_lease_deadline: Option<u64>) {
-        replace(&self.latest_revision, revision);
-        replace(&self.first_lease_deadline, first_lease_deadline);
+        send_if_changed(&self.latest_revision, revision);
+        send_if_changed(&self.first_lease_deadline, first_lease_deadline);
     }
 }
 
-fn replace<T: PartialEq + Copy>(sender: &watch::Sender<T>, value: T) {
+fn send_if_changed<T: PartialEq + Copy>(sender: &watch::Sender<T>, value: T) {
     sender.send_if_modified(|current| std::mem::replace(current, value) != value);
 }
 
@@ -205,7 +205,7 @@ impl Store {
     ///
     /// Does not fail in practice.
     pub fn in_memory() -> Result<Self, StoreError> {
-        Self::on(
+        Self::with_backend(
             Path::new("(in memory)"),
             redb::backends::InMemoryBackend::new(),
         )
@@ -217,8 +217,11 @@ impl Store {
     /// # Errors
     ///
     /// Fails like [`open`](Self::open).
-    pub fn on(path: &Path, backend: impl redb::StorageBackend) -> Result<Self, StoreError> {
-        Self::without_thread(Disk::on(path, backend, disk::CACHE_BYTES)?)
+    pub fn with_backend(
+        path: &Path,
+        backend: impl redb::StorageBackend,
+    ) -> Result<Self, StoreError> {
+        Self::without_thread(Disk::with_backend(path, backend, disk::CACHE_BYTES)?)
     }
 
     fn without_thread(disk: Disk) -> Result<Self, StoreError> {
@@ -236,7 +239,7 @@ impl Store {
         let shared = Arc::new(Shared {
             state,
             disk,
-            rounds: watch::Sender::default(),
+            maintenance_exited: watch::Sender::default(),
             long_scans: LongScans::default(),
             latest_revision,
             first_lease_deadline,
@@ -264,10 +267,14 @@ impl Store {
     /// in memory, so it must be called before those deletions are committed.
     pub(crate) fn deleted_after(&self, revision: u64) -> Vec<Bytes> {
         let state = self.shared().read();
-        let newest_first = state.recent.iter().rev();
-        let later = newest_first.take_while(|(written, _)| written.main.unsigned_abs() > revision);
-        let deleted = later.filter(|(_, record)| record.is_tombstone());
-        deleted.map(|(_, record)| record.key.clone()).collect()
+        state
+            .recent
+            .iter()
+            .rev()
+            .take_while(|(written, _)| written.main.unsigned_abs() > revision)
+            .filter(|(_, record)| record.is_tombstone())
+            .map(|(_, record)| record.key.clone())
+            .collect()
     }
 
     /// Applies an encoded command. `time` is the entry's timestamp in nanoseconds since the Unix

@@ -207,17 +207,17 @@ impl Reader {
     /// Waits until the records made obsolete by the compaction at `revision` have been removed from
     /// the file. Returns `false` if the store is closed or fails first.
     pub async fn wait_cleaned(&self, revision: i64) -> bool {
-        let mut rounds = self.shared.rounds.subscribe();
+        let mut exited = self.shared.maintenance_exited.subscribe();
         loop {
             // Mark the value as seen before checking, so that no round is missed.
-            let is_closed = *rounds.borrow_and_update();
+            let is_closed = *exited.borrow_and_update();
             if self.failure().is_some() {
                 return false;
             }
             if self.cleaned() >= revision {
                 return true;
             }
-            if is_closed || rounds.changed().await.is_err() {
+            if is_closed || exited.changed().await.is_err() {
                 return false;
             }
         }

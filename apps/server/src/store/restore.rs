@@ -61,7 +61,7 @@ impl Store {
             return Ok(());
         }
         let mut stream = head.chain(snapshot);
-        let reader = SnapshotReader::begin(&mut stream)?;
+        let reader = SnapshotReader::new(&mut stream)?;
         self.replace(reader.checkpoint().clone(), reader)
     }
 

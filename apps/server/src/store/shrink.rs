@@ -110,7 +110,7 @@ impl Defragmenter {
         }
         let copy = match &mut self.copy {
             Some(copy) => copy,
-            none => none.insert(PartialCopy::begin(path(shared))?),
+            none => none.insert(PartialCopy::create(path(shared))?),
         };
         if !copy.copy_batch(&shared.disk)? {
             return Ok(false);
@@ -145,7 +145,7 @@ struct PartialCopy {
 }
 
 impl PartialCopy {
-    fn begin(path: PathBuf) -> Result<Self, StoreError> {
+    fn create(path: PathBuf) -> Result<Self, StoreError> {
         remove(&path)
             .map_err(|error| StoreError::from_redb(&path, "remove", redb::Error::Io(error)))?;
         Ok(Self {

@@ -161,7 +161,7 @@ pub struct Summary {
 ///
 /// Returns an error if the snapshot is unreadable or corrupt.
 pub fn summary(snapshot: &mut dyn Read) -> io::Result<Summary> {
-    let mut reader = SnapshotReader::begin(snapshot)?;
+    let mut reader = SnapshotReader::new(snapshot)?;
     let revision = reader.checkpoint.revision;
     let mut records = 0;
     for record in &mut reader {
@@ -190,7 +190,7 @@ impl<'a> SnapshotReader<'a> {
     /// # Errors
     ///
     /// Returns an error if the header is unreadable or corrupt.
-    pub fn begin(snapshot: &'a mut dyn Read) -> io::Result<Self> {
+    pub fn new(snapshot: &'a mut dyn Read) -> io::Result<Self> {
         let mut snapshot = Checksummed {
             inner: snapshot,
             crc: 0,

@@ -146,7 +146,7 @@ impl Stager for Staging {
 
 /// Durably writes a snapshot to a new file.
 fn write(path: &Path, snapshot: &mut dyn Read) -> io::Result<(Disk, State)> {
-    let reader = SnapshotReader::begin(snapshot)?;
+    let reader = SnapshotReader::new(snapshot)?;
     let checkpoint = reader.checkpoint().clone();
     let disk = Disk::open(path)?;
     let state = fill(checkpoint.clone(), reader, |chunk| {

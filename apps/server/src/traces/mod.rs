@@ -53,8 +53,8 @@ impl Traces {
 
     /// Starts a span for a request to `method`, such as `etcdserverpb.KV/Put`, if the request is
     /// sampled.
-    pub(crate) fn begin(&self, method: &str, headers: &HeaderMap) -> Option<RequestSpan> {
-        RequestSpan::begin(&self.tracer, method, headers)
+    pub(crate) fn start_span(&self, method: &str, headers: &HeaderMap) -> Option<RequestSpan> {
+        RequestSpan::start(&self.tracer, method, headers)
     }
 
     /// Flushes the queued spans, with a short timeout.

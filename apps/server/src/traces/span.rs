@@ -47,7 +47,7 @@ const FAILURES: [Code; 6] = [
 pub(crate) struct RequestSpan(sdk::Span);
 
 impl RequestSpan {
-    pub(super) fn begin(tracer: &SdkTracer, method: &str, headers: &HeaderMap) -> Option<Self> {
+    pub(super) fn start(tracer: &SdkTracer, method: &str, headers: &HeaderMap) -> Option<Self> {
         let client = TraceContextPropagator::new().extract(&Headers(headers));
         let builder = tracer.span_builder(method.to_owned());
         let mut span = tracer.build_with_context(builder.with_kind(SpanKind::Server), &client);

@@ -155,7 +155,7 @@ impl Stream {
     fn handle(&mut self, request: Option<WatchRequest>) {
         self.has_all_requests = request.is_none();
         match request.and_then(|request| request.request_union) {
-            Some(RequestUnion::CreateRequest(request)) => self.create(request),
+            Some(RequestUnion::CreateRequest(request)) => self.create_watch(request),
             Some(RequestUnion::CancelRequest(request)) => self.cancel(request.watch_id),
             Some(RequestUnion::ProgressRequest(_)) => {
                 let last = self.hub.revision();
@@ -166,7 +166,7 @@ impl Stream {
         }
     }
 
-    fn create(&mut self, request: WatchCreateRequest) {
+    fn create_watch(&mut self, request: WatchCreateRequest) {
         let id = match request.watch_id {
             0 => self.free_id(),
             id => id,
@@ -232,7 +232,7 @@ impl Stream {
     }
 
     fn cancel(&mut self, id: i64) {
-        if self.end(id) {
+        if self.remove_watch(id) {
             self.responses.push_back(WatchResponse {
                 watch_id: id,
                 canceled: true,
@@ -241,7 +241,8 @@ impl Stream {
         }
     }
 
-    fn end(&mut self, id: i64) -> bool {
+    /// Removes a watch, and returns whether it existed.
+    fn remove_watch(&mut self, id: i64) -> bool {
         let watch = self.watches.remove(&id);
         if let Some(watch) = &watch {
             self.hub.remove(&watch.filter, id, &self.mailbox);
@@ -290,7 +291,7 @@ impl Stream {
 
     /// Cancels a watch whose next events have been compacted.
     fn end_compacted(&mut self, id: i64) {
-        self.end(id);
+        self.remove_watch(id);
         let compact_revision = self.hub.compacted();
         self.responses.push_back(WatchResponse {
             watch_id: id,

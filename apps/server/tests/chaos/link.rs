@@ -84,7 +84,8 @@ impl LinkWatch {
         let from = self.from;
         let to = self.to;
         let has_state = |links: &Links| links.get(from, to).state == state;
-        // This cannot fail, because the network outlives its connections.
+        // This fails only if the network was dropped at the end of the test, when the remaining
+        // connections no longer matter.
         drop(self.links.wait_for(has_state).await);
     }
 

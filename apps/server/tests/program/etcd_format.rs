@@ -111,7 +111,7 @@ fn store_round_trips_through_etcd_format() {
         let (snapshot, records) =
             read(&file, bytes - HASH_BYTES).expect("snapshot should be valid");
         let mut store = &store[..];
-        let mut expected = SnapshotReader::begin(&mut store).expect("snapshot should be valid");
+        let mut expected = SnapshotReader::new(&mut store).expect("snapshot should be valid");
         let checkpoint = snapshot.checkpoint();
         let before = expected.checkpoint().clone();
         assert_eq!(

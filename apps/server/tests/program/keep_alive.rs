@@ -40,7 +40,7 @@ impl Running {
     }
 
     /// Waits for the command to exit, and returns its exit code and standard error.
-    fn end(mut self) -> (Option<i32>, String) {
+    fn wait(mut self) -> (Option<i32>, String) {
         let process = self.process.take().expect("process should be running");
         let output = wait_with_timeout(process, TEST_TIMEOUT);
         (output.status.code(), text(&output.stderr))
@@ -80,5 +80,5 @@ fn keep_alive_survives_server_failure() {
     // Another renewal may have preceded the revocation.
     let last = std::iter::repeat_with(|| command.line()).find(|line| *line != renewed);
     assert_eq!(last, Some(format!("lease {id} expired or revoked.")));
-    assert_eq!(command.end(), (Some(0), String::new()));
+    assert_eq!(command.wait(), (Some(0), String::new()));
 }

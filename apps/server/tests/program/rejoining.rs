@@ -320,12 +320,15 @@ fn reused_host_does_not_enter_its_former_cluster() {
     let host = &mut servers[2];
     host.kill();
     fs::remove_dir_all(data(host)).expect("directory should exist");
-    let alone = format!("m2={}", peer_url(host));
-    host.set_flag("--initial-cluster", &alone);
+    let only_member = format!("m2={}", peer_url(host));
+    host.set_flag("--initial-cluster", &only_member);
     restart_until_logged(host, "ignoring cluster");
 
     detach_volume(host);
-    host.set_flag("--initial-cluster", &format!("{alone},new={}", free_url()));
+    host.set_flag(
+        "--initial-cluster",
+        &format!("{only_member},new={}", free_url()),
+    );
     host.set_flag("--initial-cluster-state", "existing");
     restart_until_logged(host, "ignoring cluster");
     assert!(!host.is_ready());

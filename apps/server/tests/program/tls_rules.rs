@@ -190,10 +190,10 @@ fn only_certificates_with_allowed_names_are_accepted() {
         };
         pki.authority.issue_with(name, add)
     };
-    let good = with_host("member", "a.example.com");
+    let matching = with_host("member", "a.example.com");
     let wildcard = with_host("wild", "*.example.com");
     let other = with_host("a.example.com", "b.example.com");
-    pki.certificate = good.clone();
+    pki.certificate = matching.clone();
     let hosts = "--client-cert-allowed-hostname=x.example.org,a.example.com";
     for (flag, expected_at_peer_port) in [
         ("--peer-cert-allowed-cn=nobody,member", [true, false, false]),
@@ -207,9 +207,9 @@ fn only_certificates_with_allowed_names_are_accepted() {
         ),
     ] {
         pki.on_both_ports(&[hosts, flag], |client, peer| {
-            wait_for(&pki, client, &good);
+            wait_for(&pki, client, &matching);
             let accepted = |url| {
-                [&good, &wildcard, &other].map(|certificate| pki.accepts(url, certificate, AES))
+                [&matching, &wildcard, &other].map(|certificate| pki.accepts(url, certificate, AES))
             };
             assert_eq!(accepted(client), [true, true, false]);
             assert_eq!(accepted(peer), expected_at_peer_port, "{flag}");

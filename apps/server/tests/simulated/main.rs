@@ -98,7 +98,7 @@ impl redb::StorageBackend for File {
 
 fn store_in(disk: &SimDisk, path: &'static str, file: Arc<dyn DiskFile>) -> io::Result<Store> {
     let disk = disk.clone();
-    Store::on(Path::new(path), File { path, disk, file }).map_err(io::Error::other)
+    Store::with_backend(Path::new(path), File { path, disk, file }).map_err(io::Error::other)
 }
 
 /// A store that is flushed periodically, to simulate the background thread of a real store.

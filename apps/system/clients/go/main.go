@@ -33,16 +33,16 @@ func main() {
 func keysAndTransactions(ctx context.Context, client *clientv3.Client) {
 	first, err := client.Put(ctx, "go/fruit", "red")
 	check(err)
-	answer, err := client.Txn(ctx).
+	response, err := client.Txn(ctx).
 		If(clientv3.Compare(clientv3.Value("go/fruit"), "=", "red")).
 		Then(clientv3.OpPut("go/fruit", "eaten")).
 		Commit()
 	check(err)
-	want(answer.Succeeded, "the fruit is red")
+	want(response.Succeeded, "the fruit is red")
 	then, err := client.Get(ctx, "go/fruit", clientv3.WithRev(first.Header.Revision))
 	check(err)
 	want(string(then.Kvs[0].Value) == "red", "the history has the first value")
-	_, err = client.Get(ctx, "go/fruit", clientv3.WithRev(answer.Header.Revision+1000))
+	_, err = client.Get(ctx, "go/fruit", clientv3.WithRev(response.Header.Revision+1000))
 	want(err == rpctypes.ErrFutureRev, "a future revision is rejected: %v", err)
 	fmt.Println("ok keys and transactions")
 }
@@ -66,9 +66,9 @@ func watchThroughKilledLeader(ctx context.Context, client *clientv3.Client) {
 	end, err := client.Get(ctx, "go/counter")
 	check(err)
 	for seen := int64(0); seen < end.Kvs[0].Version; {
-		answer, open := <-events
-		want(open && answer.Err() == nil, "the watch stays open: %v", answer.Err())
-		for _, event := range answer.Events {
+		response, open := <-events
+		want(open && response.Err() == nil, "the watch stays open: %v", response.Err())
+		for _, event := range response.Events {
 			seen++
 			want(event.Kv.Version == seen, "expected event %d, got %d", seen, event.Kv.Version)
 		}
@@ -150,12 +150,12 @@ func leaseKeepsKey(ctx context.Context, client *clientv3.Client) {
 
 // get returns the key's value, or "" if it does not exist.
 func get(ctx context.Context, client *clientv3.Client, key string) string {
-	answer, err := client.Get(ctx, key)
+	response, err := client.Get(ctx, key)
 	check(err)
-	if len(answer.Kvs) == 0 {
+	if len(response.Kvs) == 0 {
 		return ""
 	}
-	return string(answer.Kvs[0].Value)
+	return string(response.Kvs[0].Value)
 }
 
 func check(err error) {

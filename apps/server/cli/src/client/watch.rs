@@ -224,7 +224,7 @@ impl Session<'_> {
     async fn handle(&mut self, response: WatchResponse) -> Result<(), ClientError> {
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
         if response.canceled {
-            return self.end(&response);
+            return self.end_canceled(&response);
         }
         let is_progress = response.events.is_empty() && !response.created;
         let is_for_all = response.watch_id < 0;
@@ -255,7 +255,7 @@ impl Session<'_> {
     }
 
     /// Ends a watch that the server has canceled.
-    fn end(&mut self, response: &WatchResponse) -> Result<(), ClientError> {
+    fn end_canceled(&mut self, response: &WatchResponse) -> Result<(), ClientError> {
         let reason = match response.compact_revision {
             0 => &response.cancel_reason,
             _ => COMPACTED,

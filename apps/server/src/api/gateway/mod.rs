@@ -65,7 +65,7 @@ impl Gateway {
         let path = PathAndQuery::try_from(path).expect("method name should be a valid path");
         let metadata = metadata(&head.headers);
         let extensions = connection(&head.extensions);
-        let origin = Connection::of(&extensions).origin;
+        let origin = Connection::from_extensions(&extensions).origin;
         if let Some(api) = &self.api {
             // Authorize the request before parsing its body.
             api.authorize(&grpc_head(&path, &metadata, &extensions))

@@ -33,9 +33,9 @@ const NO_FREE_LIST: u64 = u64::MAX;
 ///
 /// Returns an error if the snapshot is corrupt or an I/O operation fails.
 pub fn write(store: &mut dyn Read, out: &mut File) -> io::Result<()> {
-    let mut store = SnapshotReader::begin(store)?;
+    let mut store = SnapshotReader::new(store)?;
     let checkpoint = store.checkpoint().clone();
-    let mut tree = Tree::begin(out)?;
+    let mut tree = Tree::new(out)?;
     let versions = store.by_ref().map(|stored| {
         let (revision, record) = stored?;
         Ok(version::encode(revision, record))
@@ -88,7 +88,7 @@ struct Child {
 }
 
 impl<'a> Tree<'a> {
-    fn begin(out: &'a mut File) -> io::Result<Self> {
+    fn new(out: &'a mut File) -> io::Result<Self> {
         let mut out = BufWriter::new(out);
         out.write_all(&[0; 2 * PAGE_BYTES])?;
         Ok(Self { out, next: 2 })

@@ -33,7 +33,7 @@ struct Expiry {
 /// Registers the metric and spawns the tasks that log warnings.
 pub(super) fn watch(config: &Config, metrics: &Metrics) {
     let sources = &config.certificates_in_use;
-    metrics.add_collector(Metric {
+    metrics.add_collector(ExpiryCollector {
         sources: sources.clone(),
         empty: gauges(),
     });
@@ -78,15 +78,14 @@ fn expiries(source: &CertificateSource) -> Vec<Expiry> {
     source.read().iter().filter_map(|der| expiry(der)).collect()
 }
 
-/// The expiry collector. It creates new gauges for every scrape, so that a replaced certificate
-/// leaves no stale series.
-struct Metric {
+/// Creates new gauges for every scrape, so that a replaced certificate leaves no stale series.
+struct ExpiryCollector {
     sources: Vec<CertificateSource>,
     /// Used only to describe the metric to the registry.
     empty: IntGaugeVec,
 }
 
-impl Collector for Metric {
+impl Collector for ExpiryCollector {
     fn desc(&self) -> Vec<&Desc> {
         self.empty.desc()
     }

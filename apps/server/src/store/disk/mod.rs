@@ -112,7 +112,7 @@ impl Disk {
     ///
     /// Fails like [`open`](Self::open).
     pub fn open_in(space: Space, path: &Path) -> Result<Self, StoreError> {
-        Self::with(path, space, CACHE_BYTES, |builder| {
+        Self::open_with(path, space, CACHE_BYTES, |builder| {
             open_or_create(builder, path)
         })
     }
@@ -122,17 +122,17 @@ impl Disk {
     /// # Errors
     ///
     /// Fails like [`open`](Self::open).
-    pub fn on(
+    pub fn with_backend(
         path: &Path,
         backend: impl StorageBackend,
         cache_bytes: usize,
     ) -> Result<Self, StoreError> {
-        Self::with(path, Space::without_reserve(path), cache_bytes, |builder| {
+        Self::open_with(path, Space::without_reserve(path), cache_bytes, |builder| {
             builder.create_with_backend(backend)
         })
     }
 
-    fn with(
+    fn open_with(
         path: &Path,
         space: Space,
         cache_bytes: usize,

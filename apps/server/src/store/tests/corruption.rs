@@ -85,7 +85,7 @@ impl redb::StorageBackend for File {
 
 /// Opens a store without a cache, so that every read goes to the file.
 pub(crate) fn open(file: &File) -> Result<Store, StoreError> {
-    Store::without_thread(Disk::on(Path::new(PATH), file.clone(), 0)?)
+    Store::without_thread(Disk::with_backend(Path::new(PATH), file.clone(), 0)?)
 }
 
 /// A kind of file corruption.

@@ -16,14 +16,14 @@ pub struct FailoverClient {
     servers: Vec<Client>,
     current: usize,
     journal: Arc<Journal>,
-    end: CancellationToken,
+    stop: CancellationToken,
 }
 
 impl FailoverClient {
     pub fn new(
         servers: &[Client],
         journal: &Arc<Journal>,
-        end: &CancellationToken,
+        stop: &CancellationToken,
         mut rng: Rng,
     ) -> Self {
         Self {
@@ -31,13 +31,13 @@ impl FailoverClient {
             rng,
             servers: servers.to_vec(),
             journal: Arc::clone(journal),
-            end: end.clone(),
+            stop: stop.clone(),
         }
     }
 
     /// Returns the token that signals the client to stop.
-    pub fn end(&self) -> CancellationToken {
-        self.end.clone()
+    pub fn stop_token(&self) -> CancellationToken {
+        self.stop.clone()
     }
 
     /// Returns the time since the run began.

@@ -12,7 +12,7 @@ use crate::rules::leases::Heartbeat;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(800);
 
 pub async fn write(mut failover_client: FailoverClient) -> Vec<Heartbeat> {
-    let end = failover_client.end();
+    let stop = failover_client.stop_token();
     let mut heartbeats = Vec::new();
     let writing = async {
         loop {
@@ -34,6 +34,6 @@ pub async fn write(mut failover_client: FailoverClient) -> Vec<Heartbeat> {
             failover_client.pause(50, 50).await;
         }
     };
-    end.run_until_cancelled(writing).await;
+    stop.run_until_cancelled(writing).await;
     heartbeats
 }

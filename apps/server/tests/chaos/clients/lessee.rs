@@ -20,7 +20,7 @@ const RENEWAL_PERCENT: (u64, u64) = (10, 80);
 
 /// Acquires leases one after another and returns their histories.
 pub async fn hold_leases(mut failover_client: FailoverClient, number: usize) -> Vec<Lease> {
-    let end = failover_client.end();
+    let stop = failover_client.stop_token();
     let mut all = Vec::new();
     let leasing = async {
         for attempt in 0.. {
@@ -39,7 +39,7 @@ pub async fn hold_leases(mut failover_client: FailoverClient, number: usize) -> 
             failover_client.pause(0, 100).await;
         }
     };
-    end.run_until_cancelled(leasing).await;
+    stop.run_until_cancelled(leasing).await;
     all
 }
 

@@ -37,7 +37,7 @@ enum End {
 
 /// Acquires the lock repeatedly, and returns the revisions at which it was held.
 pub async fn hold_and_write(mut failover_client: FailoverClient) -> Vec<Acquisition> {
-    let end = failover_client.end();
+    let stop = failover_client.stop_token();
     let mut acquisitions = Vec::new();
     let holding = async {
         loop {
@@ -47,7 +47,7 @@ pub async fn hold_and_write(mut failover_client: FailoverClient) -> Vec<Acquisit
             failover_client.pause(10, 100).await;
         }
     };
-    end.run_until_cancelled(holding).await;
+    stop.run_until_cancelled(holding).await;
     acquisitions
 }
 

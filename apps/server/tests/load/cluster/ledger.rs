@@ -178,8 +178,8 @@ mod tests {
 
     #[test]
     fn every_discrepancy_is_detected() {
-        let good = vec![kv("a", 2)];
-        let check = |found: Vec<KeyValue>| ledger().check(&[good.clone(), found]);
+        let expected = vec![kv("a", 2)];
+        let check = |found: Vec<KeyValue>| ledger().check(&[expected.clone(), found]);
         assert_eq!(keys(&check(vec![]).lost), "a");
         assert_eq!(keys(&check(vec![kv("a", 5)]).lost), "a");
         let mut changed = kv("a", 2);

@@ -62,7 +62,7 @@ impl Generator {
         }
     }
 
-    fn end(&mut self) -> Bytes {
+    fn range_end(&mut self) -> Bytes {
         (*self.rng.choice(ENDS).unwrap()).into()
     }
 
@@ -93,7 +93,7 @@ impl Generator {
         let has_limit = sort_order != 0 || sort_target == 0;
         RangeRequest {
             key: self.key(),
-            range_end: self.end(),
+            range_end: self.range_end(),
             limit: if has_limit { self.rng.i64(0..4) } else { 0 },
             revision: self.revision_in(250),
             sort_order,
@@ -131,7 +131,7 @@ impl Generator {
     fn delete(&mut self) -> DeleteRangeRequest {
         DeleteRangeRequest {
             key: self.key(),
-            range_end: self.end(),
+            range_end: self.range_end(),
             prev_kv: self.rng.bool(),
         }
     }
@@ -157,7 +157,7 @@ impl Generator {
             result: self.rng.i32(0..4),
             target: target as i32,
             key: self.key(),
-            range_end: self.end(),
+            range_end: self.range_end(),
             target_union: Some(union),
         }
     }
@@ -201,7 +201,7 @@ impl Generator {
         WatchCreateRequest {
             filters: filters.collect(),
             key: self.key(),
-            range_end: self.end(),
+            range_end: self.range_end(),
             start_revision,
             progress_notify: self.rng.f64() < 0.2,
             prev_kv: self.rng.bool(),

@@ -55,10 +55,10 @@ async fn keys_and_transactions(mut client: Client) -> Result<(), Error> {
         (now.kvs()[0].create_revision(), now.kvs()[0].version()),
         (first, 2)
     );
-    let then = client
+    let earlier = client
         .get("fruit/apple", Some(GetOptions::new().with_revision(first)))
         .await?;
-    assert_eq!(then.kvs()[0].value_str()?, "red");
+    assert_eq!(earlier.kvs()[0].value_str()?, "red");
 
     let options = GetOptions::new()
         .with_prefix()
@@ -144,8 +144,8 @@ async fn send_versions(
             sleep(Duration::from_millis(100)).await;
             continue;
         };
-        while let Ok(Some(answer)) = stream.message().await {
-            for counter in answer.events().iter().filter_map(|event| event.kv()) {
+        while let Ok(Some(response)) = stream.message().await {
+            for counter in response.events().iter().filter_map(|event| event.kv()) {
                 versions
                     .send(counter.version())
                     .expect("receiver should be alive");
@@ -237,11 +237,11 @@ async fn lease_keeps_key(mut client: Client) -> Result<(), Error> {
             Some(PutOptions::new().with_lease(lease.id())),
         )
         .await?;
-    let (mut keeper, mut answers) = client.lease_keep_alive(lease.id()).await?;
+    let (mut keeper, mut responses) = client.lease_keep_alive(lease.id()).await?;
     for _ in 0..8 {
         keeper.keep_alive().await?;
         assert_eq!(
-            answers
+            responses
                 .message()
                 .await?
                 .expect("keep-alive should get a response")
