@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::Status;
 
-use super::mailbox::Mailbox;
+use super::mailbox::{DueWatch, Mailbox};
 use super::source::{Source, WatchMemoryPermit};
 use crate::command::Caller;
 use crate::store::{Edge, EventFilter, Events, Reader, Rejection, one_key, span};
@@ -122,9 +122,9 @@ impl Hub {
             .read(&filter.key, &filter.range_end)
     }
 
-    /// Reads a watch's next events, starting at the later of `next` and `due`. Advances `next`, and
-    /// requeues the watch in the mailbox if more events remain. Returns `None` if the events have
-    /// been compacted.
+    /// Reads a watch's next events, starting at the later of `next` and `due.revision`. Advances
+    /// `next`, and requeues the watch in the mailbox if more events remain. Returns `None` if the
+    /// events have been compacted.
     ///
     /// # Errors
     ///
@@ -132,19 +132,19 @@ impl Hub {
     pub async fn read(
         &self,
         mailbox: &Mailbox,
-        (watch, due): (i64, i64),
+        due: DueWatch,
         filter: &EventFilter,
         next: &mut i64,
     ) -> Result<Option<(Vec<Event>, i64, WatchMemoryPermit)>, Status> {
         // Every revision in the mailbox is already in the store, but the batch of events may end at
         // an earlier revision. In that case, the watch is requeued below.
         let latest = self.reader.revision();
-        let Some((read, memory)) = self.source.next(filter, due.max(*next)).await? else {
+        let Some((read, memory)) = self.source.next(filter, due.revision.max(*next)).await? else {
             return Ok(None);
         };
         *next = (*next).max(read.up_to + 1);
         if read.up_to < latest {
-            mailbox.put(watch, read.up_to + 1);
+            mailbox.put(due.id, read.up_to + 1);
         }
         Ok(Some((read.events, read.up_to, memory)))
     }

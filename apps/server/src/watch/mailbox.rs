@@ -15,6 +15,15 @@ pub struct Mailbox {
     arrived: Notify,
 }
 
+/// A watch that has pending events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DueWatch {
+    /// The watch ID.
+    pub id: i64,
+    /// The first unread revision.
+    pub revision: i64,
+}
+
 /// Invariant: `revisions` and `by_revision` contain the same pairs.
 #[derive(Default)]
 struct DueRevisions {
@@ -28,13 +37,13 @@ struct DueRevisions {
 
 impl DueRevisions {
     /// Takes the next watch in round-robin order.
-    fn take(&mut self) -> Option<(i64, i64)> {
+    fn take(&mut self) -> Option<DueWatch> {
         let mut after = self.revisions.range((Excluded(self.last), Unbounded));
         let next = after.next().or_else(|| self.revisions.first_key_value());
-        let (&watch, &revision) = next?;
-        self.remove(watch);
-        self.last = watch;
-        Some((watch, revision))
+        let (&id, &revision) = next?;
+        self.remove(id);
+        self.last = id;
+        Some(DueWatch { id, revision })
     }
 
     fn put(&mut self, watch: i64, revision: i64) {
@@ -69,8 +78,8 @@ impl Mailbox {
         self.arrived.notify_one();
     }
 
-    /// Waits until a watch has pending events. Returns its ID and its first unread revision.
-    pub async fn take(&self) -> (i64, i64) {
+    /// Waits until a watch has pending events, and removes it from the mailbox.
+    pub async fn take(&self) -> DueWatch {
         loop {
             if let Some(next) = self.due.lock().take() {
                 return next;
@@ -107,8 +116,8 @@ mod tests {
             mailbox.put(watch, revision);
         }
         let mut due = mailbox.due.lock();
-        for expected in [(1, 10), (2, 20), (3, 30), (1, 11)] {
-            assert_eq!(due.take(), Some(expected));
+        for (id, revision) in [(1, 10), (2, 20), (3, 30), (1, 11)] {
+            assert_eq!(due.take(), Some(DueWatch { id, revision }));
             // The first watch always has more events.
             due.put(1, 11);
         }
@@ -123,7 +132,8 @@ mod tests {
         }
         mailbox.remove(2);
         assert_eq!(mailbox.first(), Some(10));
-        assert_eq!(mailbox.due.lock().take(), Some((1, 10)));
+        let due = mailbox.due.lock().take();
+        assert_eq!(due.map(|due| (due.id, due.revision)), Some((1, 10)));
         assert_eq!(mailbox.first(), None);
     }
 }

@@ -17,7 +17,7 @@ use tokio::time::{Instant, Interval, interval_at};
 use tonic::{Status, Streaming};
 
 use super::hub::Hub;
-use super::mailbox::Mailbox;
+use super::mailbox::{DueWatch, Mailbox};
 use super::source::WatchMemoryPermit;
 use crate::store::EventFilter;
 
@@ -138,7 +138,7 @@ impl Stream {
                 request = self.requests.message(), if !self.has_all_requests => {
                     request.map(|request| self.handle(request))
                 }
-                (id, revision) = self.mailbox.take() => self.read(id, revision).await,
+                due = self.mailbox.take() => self.read(due).await,
                 _ = self.progress.tick() => {
                     self.report_idle();
                     Ok(())
@@ -250,16 +250,16 @@ impl Stream {
         watch.is_some()
     }
 
-    /// Reads a watch's next events, starting no earlier than `revision`.
+    /// Reads a watch's next events, starting no earlier than `due.revision`.
     ///
     /// # Errors
     ///
     /// Returns an error if the events cannot be read.
-    async fn read(&mut self, id: i64, revision: i64) -> Result<(), Status> {
+    async fn read(&mut self, due: DueWatch) -> Result<(), Status> {
+        let id = due.id;
         let Some(watch) = self.watches.get_mut(&id) else {
             return Ok(());
         };
-        let due = (id, revision);
         let read = self
             .hub
             .read(&self.mailbox, due, &watch.filter, &mut watch.next);

@@ -66,7 +66,7 @@ impl TestStore {
 async fn read(hub: &Hub, mailbox: &Mailbox) -> Option<Vec<i64>> {
     hub.wait_dispatched(hub.revision()).await;
     let mut revisions = Vec::new();
-    let mut next = mailbox.take().await.1;
+    let mut next = mailbox.take().await.revision;
     while next <= hub.dispatched() {
         let (events, _) = hub.source.next(&EventFilter::all(), next).await.unwrap()?;
         let written = events.events.iter().filter_map(|event| event.kv.as_ref());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use fastrand::Rng;
@@ -9,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// The range of delays after which TCP retransmits lost data.
-const RETRANSMISSION_MS: (u64, u64) = (200, 800);
+const RETRANSMISSION_MS: RangeInclusive<u64> = 200..=800;
 
 /// The state of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,7 +28,7 @@ pub enum LinkState {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Link {
     pub state: LinkState,
-    /// The range of delays for each chunk.
+    /// The minimum and maximum delay of a chunk.
     pub delay_ms: (u64, u64),
     /// The fraction of chunks that are lost and retransmitted, in thousandths. A retransmission
     /// also delays all subsequent chunks.
@@ -125,7 +126,7 @@ impl Flow {
         }
         let mut delay_ms = self.rng.u64(link.delay_ms.0..=link.delay_ms.1);
         if self.rng.u64(..1000) < link.lost_permille {
-            delay_ms += self.rng.u64(RETRANSMISSION_MS.0..=RETRANSMISSION_MS.1);
+            delay_ms += self.rng.u64(RETRANSMISSION_MS);
         }
         let arrives_at = Instant::now() + Duration::from_millis(delay_ms);
         self.last = self.last.max(arrives_at) + transfer_time(&link, chunk.len());

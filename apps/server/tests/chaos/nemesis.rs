@@ -1,6 +1,7 @@
 //! The fault scheduler. Each round injects one or more faults and clears them before the next
 //! round.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use fastrand::Rng;
@@ -8,8 +9,8 @@ use fastrand::Rng;
 use crate::cluster::{COUNT, Cluster};
 use crate::faults::{DEGRADATIONS, Fault, OUTAGES};
 
-const HOLD_MS: (u64, u64) = (300, 5_000);
-const QUIET_MS: (u64, u64) = (200, 1_500);
+const HOLD_MS: RangeInclusive<u64> = 300..=5_000;
+const QUIET_MS: RangeInclusive<u64> = 200..=1_500;
 /// The maximum duration of network faults during a maintenance task.
 const DEGRADED_TIME_MAX: Duration = Duration::from_secs(10);
 /// The number of rounds between checks that every server is available.
@@ -78,7 +79,7 @@ impl Nemesis {
             } else {
                 *self.rng.choice(DEGRADATIONS).unwrap()
             };
-            self.wait((0, 1_000)).await;
+            self.wait(0..=1_000).await;
             self.inject(other).await;
         }
         self.wait(HOLD_MS).await;
@@ -141,13 +142,13 @@ impl Nemesis {
                 self.cluster.members[slot].kill()
             }
             let action = if is_graceful { "stopped" } else { "killed" };
-            self.wait((0, 300)).await;
+            self.wait(0..=300).await;
             self.cluster.members[slot].start();
             self.record(&format!(
                 "{} {action} and restarted",
                 self.cluster.name(slot)
             ));
-            self.wait((0, 600)).await;
+            self.wait(0..=600).await;
         }
         Ok(())
     }
@@ -171,8 +172,8 @@ impl Nemesis {
         Ok(())
     }
 
-    async fn wait(&mut self, (min, max): (u64, u64)) {
-        let time = self.rng.u64(min..=max);
+    async fn wait(&mut self, millis: RangeInclusive<u64>) {
+        let time = self.rng.u64(millis);
         tokio::time::sleep(Duration::from_millis(time)).await;
     }
 

@@ -1,5 +1,6 @@
 //! Clients that read and write continuously and record the responses.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -19,8 +20,8 @@ const CLIENTS: u64 = 8;
 const REGISTERS: u64 = 4;
 const REGISTERS_TIME: Duration = Duration::from_secs(10);
 /// The range of request timeouts.
-const TIMEOUT_MS: (u64, u64) = (300, 3_000);
-const PAUSE_MS: (u64, u64) = (2, 20);
+const TIMEOUT_MS: RangeInclusive<u64> = 300..=3_000;
+const PAUSE_MS: RangeInclusive<u64> = 2..=20;
 /// The fraction of requests after which a client switches servers, in thousandths.
 const SWITCH_PERMILLE: u64 = 100;
 
@@ -112,7 +113,7 @@ impl Caller {
                 0 => self.write_unique().await,
                 _ => self.operate().await,
             }
-            let pause = self.rng.u64(PAUSE_MS.0..=PAUSE_MS.1);
+            let pause = self.rng.u64(PAUSE_MS);
             tokio::time::sleep(Duration::from_millis(pause)).await;
         }
     }
@@ -122,7 +123,7 @@ impl Caller {
     }
 
     fn store(&mut self) -> Store {
-        let timeout = self.rng.u64(TIMEOUT_MS.0..=TIMEOUT_MS.1);
+        let timeout = self.rng.u64(TIMEOUT_MS);
         let client = self.servers[self.current].clone();
         Store::new(client, Duration::from_millis(timeout))
     }

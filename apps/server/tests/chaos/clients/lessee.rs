@@ -1,6 +1,7 @@
 //! A client that attaches keys to leases, renews the leases for a while, and records when they
 //! expire.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use littleraft_api::etcdserverpb::PutRequest;
@@ -13,10 +14,10 @@ use super::lease::{grant, keep_alive};
 use crate::rules::leases::Lease;
 
 /// The range of TTLs, in seconds.
-const TTL: (u64, u64) = (2, 3);
+const TTL: RangeInclusive<u64> = 2..=3;
 const RENEWALS_MAX: u64 = 3;
 /// When to renew a lease, as a percentage of its TTL.
-const RENEWAL_PERCENT: (u64, u64) = (10, 80);
+const RENEWAL_PERCENT: RangeInclusive<u64> = 10..=80;
 
 /// Acquires leases one after another and returns their histories.
 pub async fn hold_leases(mut failover_client: FailoverClient, number: usize) -> Vec<Lease> {
@@ -45,11 +46,11 @@ pub async fn hold_leases(mut failover_client: FailoverClient, number: usize) -> 
 
 /// Grants a lease and attaches `key`. Returns `None` unless both steps are confirmed.
 async fn acquire(failover_client: &mut FailoverClient, key: String) -> Option<(i64, Lease)> {
-    let ttl = failover_client.rng.u64(TTL.0..=TTL.1) as i64;
+    let ttl = failover_client.rng.u64(TTL) as i64;
     let sent = failover_client.now();
     let granted = grant(&failover_client.server(), ttl).await;
     let granted = failover_client.check_response(granted).ok()?;
-    let renewed = (sent, failover_client.now());
+    let confirmed = failover_client.now();
     let put = PutRequest {
         key: key.clone().into(),
         lease: granted.id,
@@ -61,7 +62,8 @@ async fn acquire(failover_client: &mut FailoverClient, key: String) -> Option<(i
     let lease = Lease {
         key,
         ttl: Duration::from_secs(granted.ttl as u64),
-        renewed,
+        renewal_sent_at: sent,
+        renewal_confirmed_at: confirmed,
         has_unknown_renewals: false,
         last_present_at: None,
         absent_at: None,
@@ -90,7 +92,10 @@ async fn renew(failover_client: &mut FailoverClient, id: i64, lease: &mut Lease)
     let renewed = keep_alive(&failover_client.server(), id).await;
     match failover_client.check_response(renewed) {
         Ok(0) => lease.absent_at = Some(failover_client.now()),
-        Ok(_) => lease.renewed = (sent, failover_client.now()),
+        Ok(_) => {
+            lease.renewal_sent_at = sent;
+            lease.renewal_confirmed_at = failover_client.now();
+        }
         Err(status) => {
             let may_have_renewed = !matches!(
                 Outcome::from_error(&status),
@@ -116,9 +121,7 @@ async fn observe(failover_client: &mut FailoverClient, lease: &mut Lease) {
 
 impl Lease {
     fn next_renewal(&self, failover_client: &mut FailoverClient) -> Duration {
-        let percent = failover_client
-            .rng
-            .u64(RENEWAL_PERCENT.0..=RENEWAL_PERCENT.1) as u32;
-        self.renewed.0 + self.ttl * percent / 100
+        let percent = failover_client.rng.u64(RENEWAL_PERCENT) as u32;
+        self.renewal_sent_at + self.ttl * percent / 100
     }
 }

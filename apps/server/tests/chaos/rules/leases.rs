@@ -22,8 +22,10 @@ const GAP_MAX: Duration = Duration::from_secs(1);
 pub struct Lease {
     pub key: String,
     pub ttl: Duration,
-    /// The request and response times of the last successful renewal.
-    pub renewed: (Duration, Duration),
+    /// The time at which the client sent the last successful renewal.
+    pub renewal_sent_at: Duration,
+    /// The time at which the client received the response to that renewal.
+    pub renewal_confirmed_at: Duration,
     /// Whether a renewal request received no response. Such a renewal may still take effect at any
     /// time.
     pub has_unknown_renewals: bool,
@@ -48,7 +50,8 @@ pub fn check(
     degraded_at: Option<Duration>,
 ) -> Result<(), String> {
     leases.iter().try_for_each(|lease| {
-        let (sent, received) = lease.renewed;
+        let sent = lease.renewal_sent_at;
+        let received = lease.renewal_confirmed_at;
         let min = lease.ttl - lease.ttl / TOLERANCE_DIVISOR;
         if lease
             .absent_at
@@ -119,7 +122,8 @@ mod tests {
         Lease {
             key: "key".into(),
             ttl: seconds(3),
-            renewed: (seconds(10), seconds(10)),
+            renewal_sent_at: seconds(10),
+            renewal_confirmed_at: seconds(10),
             has_unknown_renewals: false,
             last_present_at: Some(seconds(present_at)),
             absent_at: Some(seconds(absent_at)),

@@ -1,6 +1,8 @@
 //! Generates random requests. They use only a few keys and leases, so that the requests often
 //! affect each other.
 
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 use fastrand::Rng;
 use littleraft_api::etcdserverpb::compare::TargetUnion;
@@ -19,7 +21,7 @@ const ENDS: &[&str] = &["", "", "", "b", "c", "d", "a", "\0"];
 const LEASES: &[i64] = &[1, 2, 3, 99];
 const VALUES: &[&str] = &["", "1", "2"];
 /// The range of lease TTLs. They are much longer than a scenario, so that no lease expires.
-const TTL: (u64, u64) = (1_000, 1_003);
+const TTL: RangeInclusive<u64> = 1_000..=1_003;
 /// The limits on operations per branch and on transaction nesting.
 const OPERATIONS: u64 = 4;
 const DEPTH: u64 = 2;
@@ -40,7 +42,7 @@ impl Generator {
             78..80 => Step::Compact(self.compact()),
             80..84 => Step::Grant(LeaseGrantRequest {
                 id: *self.rng.choice(&LEASES[..3]).unwrap(),
-                ttl: self.rng.u64(TTL.0..=TTL.1) as i64,
+                ttl: self.rng.u64(TTL) as i64,
             }),
             84..86 => Step::Revoke(LeaseRevokeRequest { id: self.lease() }),
             86..88 => Step::KeepAlive(LeaseKeepAliveRequest { id: self.lease() }),
