@@ -17,7 +17,7 @@ impl Archive {
     /// # Errors
     /// Returns an error if a request to the store fails or the key is wrong.
     pub fn create_timeline(&self, revision: u64, headroom: u64) -> Result<Branch> {
-        self.record(None, revision, headroom)
+        self.record_timeline(None, revision, headroom)
     }
 
     /// Like [`create_timeline`](Self::create_timeline), for a restore.
@@ -25,21 +25,29 @@ impl Archive {
         if self.is_read_only {
             self.derive_branch(&origin, revision, headroom)
         } else {
-            self.record(Some(origin), revision, headroom)
+            self.record_timeline(Some(origin), revision, headroom)
         }
     }
 
-    fn record(&self, origin: Option<Origin>, revision: u64, headroom: u64) -> Result<Branch> {
+    fn record_timeline(
+        &self,
+        origin: Option<Origin>,
+        revision: u64,
+        headroom: u64,
+    ) -> Result<Branch> {
         // If two callers race, only one of them can create the timeline with the next number. The
         // other caller retries, and then takes the new timeline's revision into account.
         loop {
             let timelines = self.bucket.timelines()?;
             let mut highest = revision;
             if let Some(origin) = &origin {
-                self.check_first(origin, &timelines)?;
+                self.check_not_already_restored(origin, &timelines)?;
             }
             for other in &timelines {
-                let last = self.bucket.end(other.id)?.map_or(0, |end| end.revision);
+                let last = self
+                    .bucket
+                    .chain_end(other.id)?
+                    .map_or(0, |end| end.revision);
                 highest = highest.max(last).max(other.revision);
             }
             let timeline = Timeline {
@@ -56,12 +64,15 @@ impl Archive {
     /// Fails if another member has already created a timeline for the same cluster, and that
     /// cluster has not run yet. With two timelines, the members would form two separate clusters
     /// that reject each other's connections.
-    fn check_first(&self, origin: &Origin, timelines: &[Timeline]) -> Result<()> {
+    fn check_not_already_restored(&self, origin: &Origin, timelines: &[Timeline]) -> Result<()> {
         let mut restored = timelines
             .iter()
             .filter_map(|timeline| Some((timeline.id, timeline.origin.as_ref()?)));
-        match restored.rfind(|(_, other)| other.members == origin.members) {
-            Some((id, other)) if other.first != origin.first && self.bucket.end(id)?.is_none() => {
+        match restored.rfind(|(_, other)| other.members_hash == origin.members_hash) {
+            Some((id, other))
+                if other.first_member != origin.first_member
+                    && self.bucket.chain_end(id)?.is_none() =>
+            {
                 Err(ArchiveError::AlreadyRestored(id, system_time(other.time)))
             }
             _ => Ok(()),
@@ -74,7 +85,12 @@ impl Archive {
         let timelines = self.bucket.timelines()?;
         let starts = timelines.iter().map(|timeline| timeline.revision);
         let revision = starts.fold(revision, u64::max).saturating_add(headroom);
-        let id = TimelineId::derive(&[origin.timeline.0, origin.index, origin.members, revision]);
+        let id = TimelineId::derive(&[
+            origin.timeline.0,
+            origin.index,
+            origin.members_hash,
+            revision,
+        ]);
         Ok(Branch { id, revision })
     }
 }

@@ -63,9 +63,14 @@ impl Bucket {
         )
     }
 
+    /// Returns all original and merged segments.
+    pub fn log(&self, timeline: TimelineId) -> Result<Vec<LogObject>> {
+        self.log_with_bytes(timeline).map(|(objects, _)| objects)
+    }
+
     /// Returns all original and merged segments, and their total size. As in
     /// [`log_of_hour`](Self::log_of_hour), the originals are listed first.
-    pub fn log(&self, timeline: TimelineId) -> Result<(Vec<LogObject>, u64)> {
+    pub fn log_with_bytes(&self, timeline: TimelineId) -> Result<(Vec<LogObject>, u64)> {
         let mut objects = Vec::new();
         let mut bytes = 0;
         let mut add = |listed: Vec<ObjectMeta>, parse: fn(&str) -> Option<LogObject>| {
@@ -82,7 +87,7 @@ impl Bucket {
 
     /// Returns the end of a timeline, or `None` if the timeline has no segments. Corrupt segments
     /// are skipped, so that a single corrupt segment cannot block all restores.
-    pub fn end(&self, timeline: TimelineId) -> Result<Option<ChainEnd>> {
+    pub fn chain_end(&self, timeline: TimelineId) -> Result<Option<ChainEnd>> {
         let last_intact = |objects: Vec<LogObject>| {
             let mut ends = objects
                 .into_iter()
@@ -106,6 +111,7 @@ impl Bucket {
         last_intact(vec![SegmentName::BEGIN.into()]).transpose()
     }
 
+    /// Reads a segment, and returns the state of the chain after it.
     pub fn end_of(&self, timeline: TimelineId, object: impl Into<LogObject>) -> Result<ChainEnd> {
         Ok(self.read::<Segment>(&object.into().path(timeline))?.end)
     }
@@ -121,7 +127,8 @@ impl Bucket {
         if !self.create(&name.path(timeline), segment)? {
             return Ok(false);
         }
-        // The other half of the delay allows for clock differences between writers.
+        // A segment is merged only after the merge delay, so a recent name cannot have been freed.
+        // Only half of the delay is relied on, to allow for clock differences between writers.
         if now().saturating_sub(name.from) < self.merge_policy.delay / 2 {
             return Ok(true);
         }

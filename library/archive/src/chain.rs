@@ -68,7 +68,7 @@ impl<'a> Chain<'a> {
 
     pub fn next(&mut self) -> Result<Option<Segment>> {
         if self.hour != Some(self.expected.hour()) {
-            self.list(&[])?;
+            self.list_hour(&[])?;
         }
         let mut unusable = Vec::new();
         let mut failure = None;
@@ -81,7 +81,7 @@ impl<'a> Chain<'a> {
                 Err(error @ ArchiveError::Corrupt { .. }) => {
                     failure = Some(error);
                     unusable.push(object);
-                    self.list(&unusable)?;
+                    self.list_hour(&unusable)?;
                 }
                 Err(error) => return Err(error),
                 Ok(segment) if segment.end.is_gap() => return Ok(None),
@@ -94,7 +94,8 @@ impl<'a> Chain<'a> {
         failure.map_or(Ok(None), Err)
     }
 
-    fn list(&mut self, unusable: &[LogObject]) -> Result<()> {
+    /// Restarts the fetcher with the objects of the expected segment's hour, except `unusable`.
+    fn list_hour(&mut self, unusable: &[LogObject]) -> Result<()> {
         let bucket = self.fetcher.bucket;
         let timeline = self.fetcher.timeline;
         let hour = self.hour.insert(self.expected.hour());

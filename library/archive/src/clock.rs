@@ -7,9 +7,10 @@
 use std::iter;
 use std::time::SystemTime;
 
+use littleraft::internal::to_unix_nanos;
 use minicbor::{Decode, Encode};
 
-use crate::time::{NANOS_PER_SECOND, nanos, system_time};
+use crate::time::{NANOS_PER_SECOND, system_time};
 
 /// The writer archives a sample whenever the offset between the clocks has changed by this much.
 /// A larger change between two consecutive samples therefore indicates a clock jump.
@@ -30,9 +31,9 @@ impl ClockSample {
     /// Reads both clocks, and retries if the thread was preempted between the two readings.
     pub fn read(cluster: impl Fn() -> u64, wall: fn() -> SystemTime) -> Self {
         loop {
-            let before = nanos(wall());
+            let before = to_unix_nanos(wall());
             let cluster = cluster();
-            let wall = nanos(wall());
+            let wall = to_unix_nanos(wall());
             if wall.abs_diff(before) < SYNC_TOLERANCE_NANOS / 2 {
                 return Self { cluster, wall };
             }
@@ -179,7 +180,7 @@ impl WallClock {
 
     /// Finds the cluster time in `first..=last` at which the wall clock showed `time`.
     pub(crate) fn find(&self, time: SystemTime, first: u64, last: u64) -> Translation {
-        let wall = nanos(time);
+        let wall = to_unix_nanos(time);
         // The cluster times at which the wall clock reached `wall` at a steady rate.
         let mut exact = Vec::new();
         // The candidates from jumps that started or ended close to `wall`.

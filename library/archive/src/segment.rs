@@ -1,5 +1,7 @@
 //! Segments. The log of a timeline is a chain of segments, each with about half a second of
-//! entries. A merged segment has the entries of several segments, and the end of the last one.
+//! entries. A merged segment has the entries of several segments, and the last one's [`ChainEnd`].
+//!
+//! Unless noted otherwise, times are cluster times, in nanoseconds since the Unix epoch.
 
 use bytes::Bytes;
 use littleraft::raw::{Entry, LogId};
@@ -24,14 +26,14 @@ pub(crate) struct ChainEnd {
     /// The name of this segment.
     #[n(0)]
     pub name: SegmentName,
-    /// The number of the first segment since the last gap. If `run` is higher than this segment's
-    /// own number, this segment only marks a gap.
+    /// The number of the first segment since the last gap. If it is higher than this segment's own
+    /// number, this segment only marks a gap.
     #[n(1)]
-    pub run: u64,
+    pub first_since_gap: u64,
     /// Every command that was acknowledged between the last gap and this time is contained in the
     /// segments.
     #[n(2)]
-    pub until: u64,
+    pub complete_until: u64,
     /// A writer compares the last entry with its own log to determine whether this timeline belongs
     /// to its cluster.
     #[n(3)]
@@ -39,16 +41,16 @@ pub(crate) struct ChainEnd {
     /// The ids of the members' data directories, which distinguish clusters that were started with
     /// the same settings.
     #[n(4)]
-    pub directories: Vec<u64>,
+    pub directory_ids: Vec<u64>,
     /// The state machine's revision, read at or shortly after the last entry.
     #[n(5)]
     pub revision: u64,
-    /// The writer's retention period, in nanoseconds.
+    /// The writer's retention period.
     #[n(6)]
-    pub retention: u64,
-    /// The interval at which the writer adds a segment while the cluster is idle, in nanoseconds.
+    pub retention_nanos: u64,
+    /// The interval at which the writer adds a segment while the cluster is idle.
     #[n(7)]
-    pub idle_interval: u64,
+    pub idle_interval_nanos: u64,
     /// The writer's latest reading of both clocks.
     #[n(8)]
     pub clock: ClockSample,
@@ -73,7 +75,12 @@ impl LastEntry {
         Self { position, time }
     }
 
-    pub fn of(entry: &Entry) -> Self {
+    /// Describes an entry that is not in the log, and whose time is therefore unknown.
+    pub fn without_time(position: LogId) -> Self {
+        Self::new(position, 0)
+    }
+
+    pub fn from_entry(entry: &Entry) -> Self {
         Self::new(entry.position, entry.time)
     }
 }
@@ -95,21 +102,22 @@ impl Segment {
         let start = self
             .entries
             .partition_point(|entry| entry.position.index < first);
-        other.end.until <= self.end.until && self.entries[start..].starts_with(&other.entries)
+        other.end.complete_until <= self.end.complete_until
+            && self.entries[start..].starts_with(&other.entries)
     }
 }
 
 impl ChainEnd {
     pub fn is_gap(&self) -> bool {
-        self.run > self.name.number
+        self.first_since_gap > self.name.number
     }
 
     /// Returns the name of the next segment. A segment number is skipped after a gap, so that both
     /// gaps and lost segments can be detected from the names alone.
     pub fn next(&self) -> SegmentName {
         SegmentName {
-            number: self.run.max(self.name.number + 1),
-            from: self.until,
+            number: self.first_since_gap.max(self.name.number + 1),
+            from: self.complete_until,
         }
     }
 
@@ -118,7 +126,7 @@ impl ChainEnd {
         if self.is_gap() {
             self.name.from
         } else {
-            self.until
+            self.complete_until
         }
     }
 }

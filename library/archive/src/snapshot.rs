@@ -17,7 +17,7 @@ pub(crate) struct Manifest {
     pub position: LogId,
     /// The first segment to replay.
     #[n(1)]
-    pub first: SegmentName,
+    pub first_segment: SegmentName,
     /// The time at which the upload started. The directory that contains the parts is named after
     /// this time.
     #[n(2)]
@@ -42,8 +42,8 @@ fn part_name(dir: &str, number: u64) -> String {
 pub(crate) struct Parts {
     bucket: Bucket,
     dir: String,
-    /// The number of the current part, or 0 before the first one.
-    current: u64,
+    /// The number of parts that have been started. Parts are numbered from 1.
+    started: u64,
 }
 
 impl Parts {
@@ -52,7 +52,7 @@ impl Parts {
         Self {
             bucket,
             dir,
-            current: 0,
+            started: 0,
         }
     }
 
@@ -62,15 +62,17 @@ impl Parts {
             parts: self,
             part: Vec::new(),
         };
-        let stored = snapshot.write_to(&mut upload).and_then(|()| upload.store());
+        let stored = snapshot
+            .write_to(&mut upload)
+            .and_then(|()| upload.upload_part());
         let Self {
             bucket,
             dir,
-            current,
+            started,
         } = upload.parts;
         // If this deletion fails, pruning removes the parts later.
         stored.inspect_err(|_| drop(bucket.delete_dir(&dir)))?;
-        Ok(current)
+        Ok(started)
     }
 
     /// Reads a snapshot of `count` parts.
@@ -83,8 +85,8 @@ impl Parts {
     }
 
     fn next_name(&mut self) -> String {
-        self.current += 1;
-        part_name(&self.dir, self.current)
+        self.started += 1;
+        part_name(&self.dir, self.started)
     }
 }
 
@@ -94,7 +96,7 @@ struct Upload {
 }
 
 impl Upload {
-    fn store(&mut self) -> io::Result<()> {
+    fn upload_part(&mut self) -> io::Result<()> {
         let name = self.parts.next_name();
         self.parts
             .bucket
@@ -109,7 +111,7 @@ impl Write for Upload {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let part_bytes = self.parts.bucket.part_bytes;
         if self.part.len() == part_bytes {
-            self.store()?;
+            self.upload_part()?;
         }
         let count = bytes.len().min(part_bytes - self.part.len());
         self.part.extend_from_slice(&bytes[..count]);
@@ -129,7 +131,7 @@ struct Download {
 
 impl Read for Download {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        while self.part.is_empty() && self.parts.current < self.count {
+        while self.part.is_empty() && self.parts.started < self.count {
             let name = self.parts.next_name();
             self.part = self.parts.bucket.get(&name).map_err(io::Error::other)?;
         }

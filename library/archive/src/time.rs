@@ -67,20 +67,17 @@ impl Utc {
 
 impl fmt::Display for Utc {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} UTC", calendar(nanos(self.0)).format("%F %T%.3f"))
+        write!(
+            f,
+            "{} UTC",
+            calendar(to_unix_nanos(self.0)).format("%F %T%.3f")
+        )
     }
 }
 
 /// Converts nanoseconds since the Unix epoch to a `SystemTime`.
 pub(crate) fn system_time(nanos: u64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_nanos(nanos)
-}
-
-pub(crate) fn nanos(time: SystemTime) -> u64 {
-    duration_nanos(
-        time.duration_since(SystemTime::UNIX_EPOCH)
-            .unwrap_or_default(),
-    )
 }
 
 /// Returns a duration in nanoseconds.

@@ -3,6 +3,7 @@
 
 use std::time::SystemTime;
 
+use littleraft::internal::to_unix_nanos;
 use littleraft::membership::ReplicaId;
 use littleraft_core::LogId;
 use minicbor::{Decode, Encode};
@@ -11,7 +12,6 @@ use crate::bucket::Bucket;
 use crate::error::{ArchiveError, Result};
 use crate::names::{SnapshotName, TIMELINES_DIR, TimelineId};
 use crate::seal::random;
-use crate::time::nanos;
 
 /// The record that creates a timeline. It is immutable, and every segment contains a copy.
 #[derive(Clone, Debug, Encode, Decode)]
@@ -24,8 +24,9 @@ pub(crate) struct Timeline {
     /// The id of the cluster that writes the timeline.
     #[n(2)]
     pub cluster: u64,
+    /// The wall-clock time of the timeline's creation, in nanoseconds since the Unix epoch.
     #[n(3)]
-    pub opened: u64,
+    pub created_at: u64,
     /// The initial revision, or 0 if it is unknown.
     #[n(4)]
     pub revision: u64,
@@ -49,13 +50,13 @@ pub(crate) struct Origin {
     pub time: u64,
     /// A hash of the token and the members.
     #[n(4)]
-    pub members: u64,
+    pub members_hash: u64,
     /// The member that was restored first.
     #[n(5)]
-    pub first: ReplicaId,
+    pub first_member: ReplicaId,
     /// The position after which the log of the restored cluster starts.
     #[n(6)]
-    pub begin: LogId,
+    pub log_start: LogId,
 }
 
 /// A new timeline for a restored or recovered cluster.
@@ -77,7 +78,7 @@ impl Timeline {
             number: timelines.last().map_or(1, |last| last.number + 1),
             id: TimelineId(id),
             cluster: id,
-            opened: nanos(SystemTime::now()),
+            created_at: to_unix_nanos(SystemTime::now()),
             revision: 0,
             origin: None,
         })
@@ -120,7 +121,7 @@ impl Bucket {
             }
         }
         timelines.extend(self.unrecorded(&timelines)?);
-        timelines.sort_by_key(|timeline| (timeline.number, timeline.opened));
+        timelines.sort_by_key(|timeline| (timeline.number, timeline.created_at));
         let is_lost =
             |(number, _): &(u64, _)| timelines.iter().all(|timeline| timeline.number != *number);
         match corrupt.into_iter().find(is_lost) {
@@ -134,7 +135,7 @@ impl Bucket {
         let dirs = self.dirs("")?;
         let ids = dirs.iter().filter_map(|dir| dir.parse::<TimelineId>().ok());
         let ids = ids.filter(|id| recorded.iter().all(|timeline| timeline.id != *id));
-        let ends = ids.filter_map(|id| self.end(id).transpose());
+        let ends = ids.filter_map(|id| self.chain_end(id).transpose());
         ends.map(|end| Ok(end?.timeline)).collect()
     }
 }

@@ -30,7 +30,7 @@ const NO_PROVIDER: &str = "no rustls crypto provider is installed; enable the `t
 type StoreAndPath = (Arc<dyn ObjectStore>, Option<PathBuf>);
 
 pub(crate) fn store(url: &str) -> Result<StoreAndPath, ArchiveError> {
-    find(url).map_err(|error| ArchiveError::Url {
+    parse(url).map_err(|error| ArchiveError::Url {
         url: redact(url),
         reason: explain(&*error),
     })
@@ -50,7 +50,7 @@ fn redact(url: &str) -> String {
     }
 }
 
-fn find(text: &str) -> Result<StoreAndPath, Box<dyn Error>> {
+fn parse(text: &str) -> Result<StoreAndPath, Box<dyn Error>> {
     // `s3:/bucket` is a typo rather than a directory.
     let has_scheme = text
         .split('/')

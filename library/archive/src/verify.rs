@@ -109,7 +109,9 @@ impl Bucket {
             findings.check(Location::Snapshot(name), self.verify_snapshot(id, name))?;
         }
         self.verify_log(id, &mut findings)?;
-        let newest = self.end(id)?.map_or(SegmentName::BEGIN, |end| end.name);
+        let newest = self
+            .chain_end(id)?
+            .map_or(SegmentName::BEGIN, |end| end.name);
         self.find_missing(id, newest, &mut findings)?;
         Ok(findings)
     }
@@ -124,7 +126,7 @@ impl Bucket {
     }
 
     fn verify_log(&self, timeline: TimelineId, findings: &mut Findings) -> Result<()> {
-        let mut fetcher = Fetcher::new(self, timeline, without_duplicates(self.log(timeline)?.0));
+        let mut fetcher = Fetcher::new(self, timeline, without_duplicates(self.log(timeline)?));
         let mut previous: Option<ChainEnd> = None;
         while let Some((object, segment)) = fetcher.next()? {
             let segment = findings.check_segment(object, segment)?;
@@ -205,7 +207,7 @@ impl Bucket {
             };
             findings.add(Location::Segments(last), error);
         };
-        for run in runs(self.log(timeline)?.0) {
+        for run in runs(self.log(timeline)?) {
             let first = run[0].first.number;
             let end = run[run.len() - 1];
             if expected < first {
@@ -215,6 +217,7 @@ impl Bucket {
             if end.last >= newest {
                 return Ok(());
             }
+            // One segment number is skipped after a gap marker.
             let skipped = u64::from(self.is_gap_marker(timeline, end)?);
             expected = expected.max(end.last.saturating_add(1 + skipped));
         }

@@ -4,13 +4,15 @@
 
 use std::time::{Duration, SystemTime};
 
+use littleraft::internal::to_unix_nanos;
+
 use super::target::RecoveryTarget;
 use crate::bucket::Bucket;
 use crate::clock::{Translation, WallClock};
 use crate::error::{ArchiveError, Result};
 use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::segment::ChainEnd;
-use crate::time::{NANOS_PER_HOUR, nanos, system_time};
+use crate::time::{NANOS_PER_HOUR, system_time};
 use crate::timeline::Timeline;
 
 /// The longest wait for the next segment of an idle cluster.
@@ -56,11 +58,13 @@ impl Candidate {
         let Some(first) = self.snapshots.first() else {
             return Translation::Outside;
         };
-        let last = self.end.until;
+        let last = self.end.complete_until;
         match *target {
             RecoveryTarget::At(time) => self.clock.find(time, first.time, last),
-            RecoveryTarget::ClusterTime(time) if (first.time..=last).contains(&nanos(time)) => {
-                Translation::Unique(nanos(time))
+            RecoveryTarget::ClusterTime(time)
+                if (first.time..=last).contains(&to_unix_nanos(time)) =>
+            {
+                Translation::Unique(to_unix_nanos(time))
             }
             _ => Translation::Outside,
         }
@@ -117,9 +121,9 @@ impl Candidate {
     /// Returns whether a segment ends soon after `time`. Only the names of merged segments remain,
     /// so the resolution is one merge window.
     fn was_running(&self, time: u64, bucket: &Bucket) -> Result<bool> {
-        let delay = bucket.merge_policy.window + 2 * self.end.idle_interval;
+        let delay = bucket.merge_policy.window + 2 * self.end.idle_interval_nanos;
         let soon = time..=time.saturating_add(delay);
-        let mut ends = vec![self.end.until];
+        let mut ends = vec![self.end.complete_until];
         for hour in time / NANOS_PER_HOUR..=*soon.end() / NANOS_PER_HOUR {
             let from = hour * NANOS_PER_HOUR;
             let objects = bucket.log_of_hour(self.id, &SegmentName { number: 0, from }.hour())?;
@@ -149,7 +153,7 @@ impl Candidate {
             if self.clock.at(chosen.time) <= since {
                 break;
             }
-            if earlier.segment >= self.end.run && !earlier.is_inherited {
+            if earlier.segment >= self.end.first_since_gap && !earlier.is_inherited {
                 chosen = *earlier;
             }
         }
@@ -158,7 +162,7 @@ impl Candidate {
 
     /// Returns the wall-clock time at which the last segment ends.
     pub fn end_time(&self) -> SystemTime {
-        self.clock.at(self.end.until)
+        self.clock.at(self.end.complete_until)
     }
 
     /// Returns whether this timeline continues `other`. That is the case if this timeline was
@@ -179,13 +183,13 @@ impl Candidate {
     pub fn was_restored_after(&self, other: &Self, now: SystemTime) -> bool {
         let timeline = &self.end.timeline;
         timeline.origin.is_some()
-            && system_time(timeline.opened) >= other.end_time()
+            && system_time(timeline.created_at) >= other.end_time()
             && other.overdue_at() <= now
     }
 
     /// Returns the time by which a running cluster adds another segment, even if it is idle.
     pub fn overdue_at(&self) -> SystemTime {
-        self.end_time() + 2 * Duration::from_nanos(self.end.idle_interval)
+        self.end_time() + 2 * Duration::from_nanos(self.end.idle_interval_nanos)
     }
 
     /// Returns whether a segment that covers a recent target time is expected soon. Until that

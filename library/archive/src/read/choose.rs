@@ -5,13 +5,15 @@
 use std::thread;
 use std::time::{Duration, SystemTime};
 
+use littleraft::internal::to_unix_nanos;
+
 use super::candidate::{Candidate, ReplayStart, WAIT_MAX};
 use super::target::RecoveryTarget;
 use crate::archive::Archive;
 use crate::clock::WallClock;
 use crate::error::{ArchiveError, Result};
 use crate::names::TimelineId;
-use crate::time::{Utc, nanos, system_time};
+use crate::time::{Utc, system_time};
 use crate::timeline::Timeline;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -30,7 +32,7 @@ impl Archive {
     pub(super) fn choose<M>(&self, target: &RecoveryTarget<M>) -> Result<ReplayStart> {
         let timelines = self.bucket.timelines()?;
         if let RecoveryTarget::BeginOf(id) = *target {
-            return self.origin(find(&timelines, id)?);
+            return self.start_at_origin(find(&timelines, id)?);
         }
         loop {
             // Read the clock before listing the segments, so that the listing includes every
@@ -89,13 +91,15 @@ impl Archive {
                 other.end_time() < time && !chosen.was_restored_after(other, now)
             }
             RecoveryTarget::ClusterTime(time) => {
-                other.end.until < nanos(time) && !chosen.was_restored_after(other, now)
+                other.end.complete_until < to_unix_nanos(time)
+                    && !chosen.was_restored_after(other, now)
             }
             _ => false,
         }
     }
 
-    fn origin(&self, started_timeline: &Timeline) -> Result<ReplayStart> {
+    /// Returns the start of a replay that ends where `started_timeline` was restored from.
+    fn start_at_origin(&self, started_timeline: &Timeline) -> Result<ReplayStart> {
         let origin = started_timeline
             .origin
             .as_ref()
@@ -134,7 +138,7 @@ impl Archive {
         // still writing, the list could include a snapshot that is newer than that end.
         let mut snapshots = self.bucket.snapshots(id)?;
         snapshots.retain(|snapshot| self.before.is_none_or(|before| *snapshot < before));
-        let Some(end) = self.bucket.end(id)? else {
+        let Some(end) = self.bucket.chain_end(id)? else {
             return Ok(None);
         };
         Ok(Some(Candidate {
@@ -167,7 +171,7 @@ impl Archive {
             let first = candidate.snapshots.first()?.time;
             Some((
                 shown(candidate, first),
-                shown(candidate, candidate.end.until),
+                shown(candidate, candidate.end.complete_until),
             ))
         });
         let Some((first, last)) = spans.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))) else {

@@ -39,7 +39,7 @@ impl Archive {
                 && found
                     .snapshots
                     .last()
-                    .is_some_and(|name| name.segment >= found.end.run)
+                    .is_some_and(|name| name.segment >= found.end.first_since_gap)
             {
                 entries.push(ArchivedEntry {
                     timeline: timeline.id,
@@ -75,10 +75,10 @@ impl Archive {
     fn summary(&self, timeline: &Timeline) -> Result<TimelineSummary> {
         let id = timeline.id;
         let snapshots = self.bucket.snapshots(timeline.id)?;
-        let (log, log_bytes) = self.bucket.log(id)?;
+        let (log, log_bytes) = self.bucket.log_with_bytes(id)?;
         let latest = self
             .bucket
-            .end(id)?
+            .chain_end(id)?
             .map_or_else(ClockSample::default, |end| end.clock);
         let clock = WallClock::new(self.bucket.samples(id)?, latest);
         let mut spans = Vec::new();
@@ -131,10 +131,12 @@ impl Archive {
             (None, Some(previous)) => (intact_end(*previous)?, true),
             (end, _) => (end, false),
         };
-        let span = end.filter(|end| end.until >= first.time).map(|end| Span {
-            time_range: clock.at(first.time)..=clock.at(end.until),
-            revisions: first.revision..=end.revision,
-        });
+        let span = end
+            .filter(|end| end.complete_until >= first.time)
+            .map(|end| Span {
+                time_range: clock.at(first.time)..=clock.at(end.complete_until),
+                revisions: first.revision..=end.revision,
+            });
         Ok(span.map(|span| (span, ends_with_gap)))
     }
 }

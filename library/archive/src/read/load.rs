@@ -52,7 +52,7 @@ impl Archive {
                 .replay
                 .into_restored()
                 .map_err(ArchiveError::Replay)?;
-            return Ok((replay, manifest.first));
+            return Ok((replay, manifest.first_segment));
         }
         let parts = Parts::new(self.bucket.clone(), timeline, manifest.started_at);
         let stream = parts.download(manifest.parts);
@@ -61,7 +61,7 @@ impl Archive {
             let download = error.downcast();
             download.unwrap_or_else(|source| ArchiveError::Snapshot { object, source })
         })?;
-        Ok((replay, manifest.first))
+        Ok((replay, manifest.first_segment))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::SystemTime;
 
+use littleraft::internal::to_unix_nanos;
 use littleraft::raw::RawStateMachine;
 use littleraft_tools::RecoverError;
 use littleraft_tools::replay::Replay;
@@ -12,7 +13,6 @@ use crate::archive::Archive;
 use crate::clock::WallClock;
 use crate::error::{ArchiveError, Result};
 use crate::names::{SnapshotName, TimelineId};
-use crate::time::nanos;
 use crate::timeline::{Branch, Origin, Timeline};
 
 /// A state machine that has been replayed to a point in time.
@@ -108,12 +108,12 @@ impl<M: RawStateMachine> PastState<M> {
             timeline: self.timeline,
             snapshot: self.snapshot,
             index: self.replay.position().index,
-            time: nanos(self.time),
-            members: member.members_hash(),
-            first: member.replica(),
-            begin: member.machine_at().0,
+            time: to_unix_nanos(self.time),
+            members_hash: member.members_hash(),
+            first_member: member.replica(),
+            log_start: member.machine_at().0,
         };
-        let has_members = |other: &Origin| other.members == origin.members;
+        let has_members = |other: &Origin| other.members_hash == origin.members_hash;
         let branch = match &self.started_timeline {
             Some(started) if started.origin.as_ref().is_some_and(has_members) => started.branch(),
             Some(started) => return Err(ArchiveError::MembersMismatch(started.id)),

@@ -72,20 +72,21 @@ impl Archive {
             (RecoveryTarget::Revision(revision, read), ..) => Goal::Revision(revision, read),
             _ => Goal::ChainEnd,
         };
-        let mut pass = |goal: &Goal<M>| -> Result<_> {
+        let mut replay_to = |goal: &Goal<M>| -> Result<_> {
             let (mut replay, first, snapshot) = self.load_intact(new, &from, snapshot)?;
             let segments = Chain::new(&self.bucket, from.id, first);
             let until = apply_segments(&mut replay, segments, goal, &from)?;
             Ok((replay, snapshot, until))
         };
-        let (mut replay, mut snapshot, until) = pass(&goal)?;
+        let (mut replay, mut snapshot, until) = replay_to(&goal)?;
         if let Goal::Revision(revision, read) = goal {
             // The state at a revision includes any subsequent entries that do not increase the
-            // revision, such as permission changes.
+            // revision, such as permission changes. The first replay has applied one entry too
+            // many, which cannot be undone, so a second one stops just before that entry.
             if goal.is_met_by(&replay) {
                 let last = Goal::Index(replay.position().index.saturating_sub(1));
                 drop(replay);
-                (replay, snapshot, _) = pass(&last)?;
+                (replay, snapshot, _) = replay_to(&last)?;
             }
             if read(replay.machine()) != revision {
                 let reason = "the requested revision has not been archived yet, or a single log \
@@ -144,15 +145,15 @@ fn apply_segments<M: RawStateMachine>(
             .iter()
             .filter(|entry| entry.position.index > applied)
         {
-            is_reached = goal.is_before(entry, replay);
+            is_reached = goal.excludes(entry, replay);
             if is_reached {
                 break;
             }
             replay.apply(entry).map_err(ArchiveError::Replay)?;
         }
         replay.commit().map_err(ArchiveError::Replay)?;
-        if is_reached || goal.is_within(&end, replay) {
-            return Ok(end.until);
+        if is_reached || goal.is_complete_after(&end, replay) {
+            return Ok(end.complete_until);
         }
     }
 }
@@ -202,16 +203,18 @@ impl<M: RawStateMachine> Goal<M> {
         }
     }
 
-    fn is_before(&self, next: &Entry, replay: &Replay<M>) -> bool {
+    /// Returns whether the replay must stop instead of applying `next`.
+    fn excludes(&self, next: &Entry, replay: &Replay<M>) -> bool {
         match *self {
             Self::Time(time) => next.time > time,
             _ => self.is_met_by(replay),
         }
     }
 
-    fn is_within(&self, end: &ChainEnd, replay: &Replay<M>) -> bool {
+    /// Returns whether the replay needs no segment after the one that ends with `end`.
+    fn is_complete_after(&self, end: &ChainEnd, replay: &Replay<M>) -> bool {
         match *self {
-            Self::Time(time) => end.until >= time.saturating_add(COMMIT_DELAY_MAX_NANOS),
+            Self::Time(time) => end.complete_until >= time.saturating_add(COMMIT_DELAY_MAX_NANOS),
             _ => self.is_met_by(replay),
         }
     }

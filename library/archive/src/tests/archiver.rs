@@ -31,7 +31,7 @@ fn leader_and_follower() -> [Replica<List>; 2] {
 
 #[test]
 fn rejected_uploads_are_retried_with_backoff() {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     let member = Member::alone(&archive);
     store.fail(Fault::Full);
     member.write("rejected");
@@ -43,9 +43,9 @@ fn rejected_uploads_are_retried_with_backoff() {
 
 #[test]
 fn stop_archives_the_last_write_without_a_quorum() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let [leader, follower] = leader_and_follower();
-    let leader = Member::of(leader, &archive, LAZY);
+    let leader = Member::start_archiver(leader, &archive, LAZY);
     until("a flush", || leader.archiver.flush(Duration::from_secs(1)));
     leader.write("last");
     let all = leader.list();
@@ -56,10 +56,10 @@ fn stop_archives_the_last_write_without_a_quorum() {
 
 #[test]
 fn follower_reports_a_leader_that_archives_elsewhere() {
-    let (_, other) = archive();
-    let (_, archive) = archive();
+    let (_, other) = new_archive();
+    let (_, archive) = new_archive();
     let [leader, follower] = leader_and_follower();
-    let follower = Member::of(follower, &archive, QUICK);
+    let follower = Member::start_archiver(follower, &archive, QUICK);
     let start = |archive: &Archive| archive.write(&leader, QUICK).unwrap();
     // The leader starts without an archive, and then alternates between the follower's archive and
     // a different archive.
@@ -83,7 +83,7 @@ fn follower_reports_a_leader_that_archives_elsewhere() {
 
 #[test]
 fn stop_retries_until_the_store_recovers() {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     let mut member = Member::start(alone().disk(MemoryDisk::new()), &archive, LAZY).flushed();
     member.archiver.drain_timeout = TIMEOUT;
     store.fail(Fault::Full);
@@ -96,16 +96,16 @@ fn stop_retries_until_the_store_recovers() {
         until("several attempts", || {
             stopping.is_finished() || store.rejected.lock().len() > 5
         });
-        store.fail(Fault::None);
+        store.clear_fault();
     });
     assert_eq!(replay(&archive, RecoveryTarget::Newest).unwrap(), all);
 }
 
 #[test]
 fn former_leader_archives_its_last_write_when_it_stops() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let [leader, successor] = leader_and_follower();
-    let old = Member::of(leader, &archive, LAZY);
+    let old = Member::start_archiver(leader, &archive, LAZY);
     until("a flush", || old.archiver.flush(Duration::from_secs(1)));
     old.write("last");
     let all = old.list();
@@ -121,20 +121,20 @@ fn former_leader_archives_its_last_write_when_it_stops() {
 
 #[test]
 fn new_leader_without_a_quorum_continues_the_timeline_when_it_stops() {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     let [leader, follower] = leader_and_follower();
     let first = archive.write(&leader, LAZY).unwrap();
     until("a flush", || first.flush(Duration::from_secs(1)));
     drop(first);
     store.fail(Fault::Offline);
-    let new = Member::of(leader, &archive, LAZY);
+    let new = Member::start_archiver(leader, &archive, LAZY);
     until("a failed takeover", || {
         new.archiver.status().error.is_some()
     });
     new.write("last");
     let all = new.list();
     follower.stop().wait().unwrap();
-    store.fail(Fault::None);
+    store.clear_fault();
     new.stop();
     assert_eq!(replay(&archive, RecoveryTarget::Newest).unwrap(), all);
 }

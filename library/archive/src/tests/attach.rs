@@ -20,7 +20,7 @@ struct Hosts {
 impl Hosts {
     fn new() -> Self {
         let hub = MemoryCluster::new();
-        let (store, archive) = archive();
+        let (store, archive) = new_archive();
         Self {
             hub,
             store,
@@ -75,7 +75,7 @@ fn bootstrap_waits_until_the_archive_is_reachable() {
         hosts.archive.bucket.put("2024/unrelated", &[]).unwrap();
         hosts.store.fail(fault);
         let replicas = hosts.start_blocked("unreachable");
-        hosts.store.fail(Fault::None);
+        hosts.store.clear_fault();
         replicas[0].started().wait().unwrap();
         replicas[0].propose("first".into()).wait().unwrap();
     }
@@ -86,7 +86,7 @@ fn wiped_member_rejoins_peers_that_start_later() {
     for fault in [Fault::None, Fault::Offline] {
         let dir = tempfile::tempdir().unwrap();
         let hub = MemoryCluster::new();
-        let (store, archive) = archive();
+        let (store, archive) = new_archive();
         let start = |id: u64, disk: &str| {
             let builder = Replica::builder(id)
                 .members([(1, "a:1"), (2, "b:1"), (3, "c:1")])
@@ -122,7 +122,7 @@ fn wiped_member_rejoins_peers_that_start_later() {
 fn wiped_sole_initial_member_rejoins_the_members_that_joined_it() {
     let dir = tempfile::tempdir().unwrap();
     let hub = MemoryCluster::new();
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let start = |id: u64, disk: &str| {
         let builder = Replica::builder(id)
             .cluster(hub.link(id))

@@ -42,12 +42,12 @@ fn end(member: Member, archive: &Archive) {
 
 #[test]
 fn cluster_restarted_with_empty_disks_is_not_chosen_silently() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let old = Member::alone(&archive);
-    let before = old.archive("data");
+    let before = old.write_and_flush("data");
     let data = old.list();
     end(old, &archive);
-    let after = Member::alone(&archive).archive("almost empty");
+    let after = Member::alone(&archive).write_and_flush("almost empty");
 
     let both = ids(&archive);
     assert_eq!(choices(&archive, RecoveryTarget::Newest), both);
@@ -59,12 +59,12 @@ fn cluster_restarted_with_empty_disks_is_not_chosen_silently() {
 
 #[test]
 fn restored_timeline_supersedes_origin_without_later_writes() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let old = Member::alone(&archive);
-    old.archive("old");
+    old.write_and_flush("old");
     end(old, &archive);
     let (new, _dir) = restore(&archive, RecoveryTarget::Newest);
-    new.archive("new");
+    new.write_and_flush("new");
     assert_eq!(
         replay(&archive, RecoveryTarget::Newest).unwrap(),
         new.list()
@@ -73,13 +73,13 @@ fn restored_timeline_supersedes_origin_without_later_writes() {
 
 #[test]
 fn origin_with_later_writes_is_not_superseded() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let old = Member::alone(&archive);
-    let early = old.archive("early");
-    old.archive("late");
+    let early = old.write_and_flush("early");
+    old.write_and_flush("late");
     end(old, &archive);
     let (new, _dir) = restore(&archive, RecoveryTarget::At(early));
-    let time = new.archive("new");
+    let time = new.write_and_flush("new");
     assert_eq!(choices(&archive, RecoveryTarget::Newest), ids(&archive));
     assert_eq!(
         replay(&archive, RecoveryTarget::At(time)).unwrap(),
@@ -89,12 +89,12 @@ fn origin_with_later_writes_is_not_superseded() {
 
 #[test]
 fn copy_does_not_supersede_origin_that_kept_running() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let original = Member::alone(&archive);
-    original.archive("data");
+    original.write_and_flush("data");
     let (copy, _dir) = restore(&archive, RecoveryTarget::Newest);
     original.flushed().stop();
-    let time = copy.archive("experiment");
+    let time = copy.write_and_flush("experiment");
     assert_eq!(choices(&archive, RecoveryTarget::Newest), ids(&archive));
     assert_eq!(choices(&archive, RecoveryTarget::At(time)), ids(&archive));
 }
@@ -102,9 +102,9 @@ fn copy_does_not_supersede_origin_that_kept_running() {
 #[test]
 fn timeline_survives_loss_or_corruption_of_its_record() {
     const RECORD: &str = "histories/000001";
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     let member = Member::alone(&archive);
-    member.archive("data");
+    member.write_and_flush("data");
     let data = member.list();
     member.stop();
     let before = ids(&archive);
@@ -121,13 +121,13 @@ fn timeline_survives_loss_or_corruption_of_its_record() {
 #[test]
 fn writer_replaces_lost_record_and_continues_its_timeline() {
     const RECORD: &str = "histories/000001";
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let member = Member::alone(&archive);
-    let time = member.archive("early");
+    let time = member.write_and_flush("early");
     let before = ids(&archive);
     archive.bucket.delete([RECORD.into()]).unwrap();
     until("the record", || {
-        member.archive("late");
+        member.write_and_flush("late");
         archive.bucket.find(RECORD).unwrap().is_some()
     });
     assert_eq!(ids(&archive), before);
@@ -137,12 +137,12 @@ fn writer_replaces_lost_record_and_continues_its_timeline() {
 
 #[test]
 fn copy_does_not_supersede_origin_that_may_be_idle() {
-    let (_, mut archive) = archive();
+    let (_, mut archive) = new_archive();
     let original = Member::start(alone().disk(MemoryDisk::new()), &archive, LAZY).flushed();
-    original.archive("data");
+    original.write_and_flush("data");
     end(original, &archive);
     let (copy, _dir) = restore(&archive, RecoveryTarget::Newest);
-    let time = copy.archive("experiment");
+    let time = copy.write_and_flush("experiment");
     assert_eq!(choices(&archive, RecoveryTarget::Newest), ids(&archive));
     assert_eq!(choices(&archive, RecoveryTarget::At(time)), ids(&archive));
     archive.wall = || SystemTime::now() + 2 * LAZY.max_lag;

@@ -16,7 +16,7 @@ fn await_jumps(archive: &Archive, count: usize) {
 #[test]
 fn time_is_translated_after_wall_clock_jumps_forward() {
     static HAS_JUMPED: AtomicBool = AtomicBool::new(false);
-    let (_, mut archive) = archive();
+    let (_, mut archive) = new_archive();
     archive.wall = || SystemTime::now() + HOUR * HAS_JUMPED.load(Ordering::SeqCst).into();
     let member = Member::alone(&archive);
     HAS_JUMPED.store(true, Ordering::SeqCst);
@@ -30,7 +30,7 @@ fn time_is_translated_after_wall_clock_jumps_forward() {
     until("the margin", || {
         written.elapsed().is_ok_and(|elapsed| elapsed > 2 * margin)
     });
-    member.archive("mistake");
+    member.write_and_flush("mistake");
     let time = written + margin + HOUR;
     assert_eq!(
         replay(&archive, RecoveryTarget::At(time)).unwrap(),
@@ -42,14 +42,14 @@ fn time_is_translated_after_wall_clock_jumps_forward() {
 #[test]
 fn skipped_time_requires_a_cluster_time() {
     static IS_AHEAD: AtomicBool = AtomicBool::new(false);
-    let (_, mut archive) = archive();
+    let (_, mut archive) = new_archive();
     archive.wall = || SystemTime::now() + HOUR * IS_AHEAD.load(Ordering::SeqCst).into();
     let member = Member::alone(&archive);
-    let written = member.archive("data");
+    let written = member.write_and_flush("data");
     let expected = member.list();
     IS_AHEAD.store(true, Ordering::SeqCst);
     await_jumps(&archive, 1);
-    member.archive("later");
+    member.write_and_flush("later");
 
     let skipped = replay(&archive, RecoveryTarget::At(written + HOUR / 2));
     assert!(
@@ -63,7 +63,7 @@ fn skipped_time_requires_a_cluster_time() {
 #[test]
 fn clock_is_sampled_between_segments() {
     static IS_AHEAD: AtomicBool = AtomicBool::new(false);
-    let (_, mut archive) = archive();
+    let (_, mut archive) = new_archive();
     archive.wall = || SystemTime::now() + HOUR * IS_AHEAD.load(Ordering::SeqCst).into();
     let _member = Member::start(alone().disk(MemoryDisk::new()), &archive, LAZY).flushed();
     // The writer may run one more step after the flush returns, and that step could detect the
@@ -82,15 +82,15 @@ fn downtime_before_a_start_in_the_future_is_not_a_candidate() {
     let mut log = Simulated::new(10 * SECOND);
     log.run(MINUTE);
     // The cluster restarts with a clock that is a year ahead, and then with the correct clock.
-    let stopped = log.end.until;
+    let stopped = log.end.complete_until;
     let year = 365 * DAY;
     log.skip(year);
-    let cluster = log.end.until + SECOND;
+    let cluster = log.end.complete_until + SECOND;
     log.end.clock = ClockSample {
         cluster,
         wall: cluster - year,
     };
-    for sample in [ClockSample::in_sync(log.end.until), log.end.clock] {
+    for sample in [ClockSample::in_sync(log.end.complete_until), log.end.clock] {
         log.archive.bucket.put(&sample.path(log.id), &[]).unwrap();
     }
     log.run(MINUTE);

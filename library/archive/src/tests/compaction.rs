@@ -32,7 +32,7 @@ fn simulated_day_is_compacted_despite_crashes() {
             let operations = random.u64(..HOUR / interval);
             crashes += usize::from(day.store.crash_after(operations, || day.merge()).is_err());
         }
-        day.assert_restores(day.end.until);
+        day.assert_restores(day.end.complete_until);
         assert_eq!(day.merge().unwrap().first(), None);
     }
     let objects = day.objects("").len();
@@ -51,10 +51,10 @@ fn crash_at_any_step_of_a_merge_loses_nothing() {
     for operations in 0.. {
         let log = simulate(MINUTE, 15 * MINUTE);
         let outcome = log.store.crash_after(operations, || log.merge());
-        log.assert_restores(log.end.until);
+        log.assert_restores(log.end.complete_until);
         log.archive.verify().unwrap();
         log.merge().unwrap();
-        log.assert_restores(log.end.until);
+        log.assert_restores(log.end.complete_until);
         assert_eq!(
             ["/merged/", "/log/2"].map(|dir| log.objects(dir).len()),
             [2, 5]
@@ -71,14 +71,14 @@ fn originals_of_a_corrupt_merged_segment_are_kept_and_used() {
     log.store.fail(Fault::CorruptWrites);
     for _ in 0..2 {
         assert!(log.merge().unwrap().first().unwrap().contains("/merged/"));
-        log.assert_restores(log.end.until);
+        log.assert_restores(log.end.complete_until);
     }
 }
 
 #[test]
 fn reader_continues_when_listed_segments_are_merged() {
     let log = simulate(5 * SECOND, 15 * MINUTE);
-    let first = log.archive.bucket.log(log.id).unwrap().0[0].first;
+    let first = log.archive.bucket.log(log.id).unwrap()[0].first;
     let mut chain = Chain::new(&log.archive.bucket, log.id, first);
     chain.next().unwrap();
     log.merge().unwrap();
@@ -94,9 +94,9 @@ fn concurrent_merges_do_not_disturb_readers() {
             scope.spawn(|| assert_eq!(log.merge().unwrap().first(), None));
         }
         scope.spawn(|| log.archive.verify().unwrap());
-        log.assert_restores(log.end.until);
+        log.assert_restores(log.end.complete_until);
     });
-    log.assert_restores(log.end.until);
+    log.assert_restores(log.end.complete_until);
     log.archive.verify().unwrap();
 }
 
@@ -108,8 +108,8 @@ fn paused_writer_cannot_reuse_the_name_of_a_merged_segment() {
     let mut forked: Segment = bucket.read(name).unwrap();
     forked.entries[0].payload = "from a copy of the cluster".into();
     log.merge().unwrap();
-    assert!(!bucket.append(&forked, || log.end.until).unwrap());
-    log.assert_restores(log.end.until);
+    assert!(!bucket.append(&forked, || log.end.complete_until).unwrap());
+    log.assert_restores(log.end.complete_until);
     // The merged segment is not a copy of this object.
     log.merge().unwrap();
     assert!(bucket.find(name).unwrap().is_some());
@@ -195,12 +195,12 @@ fn pruning_does_not_rely_on_a_snapshot_that_thinning_may_delete() {
     log.merge().unwrap();
     log.prune(DAY).unwrap();
     assert_eq!(log.snapshot_hours()[0], 24);
-    assert_eq!(log.archive.bucket.log(log.id).unwrap().0.len(), 55 - 24);
+    assert_eq!(log.archive.bucket.log(log.id).unwrap().len(), 55 - 24);
 }
 
 #[test]
 fn restarted_archivers_merge_segments() {
-    let (_, mut archive) = archive();
+    let (_, mut archive) = new_archive();
     archive.bucket.merge_policy = MergePolicy {
         window: SECOND / 10,
         delay: SECOND / 10,
@@ -209,11 +209,11 @@ fn restarted_archivers_merge_segments() {
     let mut times = Vec::new();
     for round in 1..=4 {
         until("a merge", || {
-            times.push(member.archive("write"));
+            times.push(member.write_and_flush("write"));
             objects_with(&archive, "/merged/").len() > 2 * round
         });
         drop(member.archiver);
-        member = Member::of(member.replica, &archive, QUICK);
+        member = Member::start_archiver(member.replica, &archive, QUICK);
     }
     let all = member.list();
     for time in times {
@@ -226,7 +226,7 @@ fn restarted_archivers_merge_segments() {
 
 #[test]
 fn snapshots_of_an_unchanged_state_are_skipped() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let snapshot_interval = Duration::from_millis(30);
     let settings = Settings {
         snapshot_interval,
@@ -235,7 +235,7 @@ fn snapshots_of_an_unchanged_state_are_skipped() {
     let member = Member::start(alone().disk(MemoryDisk::new()), &archive, settings).flushed();
     let timeline = archive.contents().unwrap().0[0].id;
     let snapshots = || archive.bucket.snapshots(timeline).unwrap();
-    member.archive("last");
+    member.write_and_flush("last");
     // The snapshot that is being uploaded may lack the last write, but the next one has it.
     let complete = snapshots().len() + 1;
     until("a snapshot of the same state", || {

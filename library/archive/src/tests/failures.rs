@@ -8,9 +8,9 @@ use super::*;
 /// Writes to the cluster during a store fault. Checks that the status reports the fault, and that
 /// the archive catches up afterward.
 fn assert_recovers_from(fault: Fault, error: Option<&str>) {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     let member = Member::alone(&archive);
-    let before = member.archive("before");
+    let before = member.write_and_flush("before");
     store.fail(fault);
     let during = member.write("during");
     until("the status to report the fault", || {
@@ -24,7 +24,7 @@ fn assert_recovers_from(fault: Fault, error: Option<&str>) {
         };
         status.behind_since.is_some_and(|since| since >= before) && error.is_none_or(mentions)
     });
-    store.fail(Fault::None);
+    store.clear_fault();
     let all = member.list();
     until("the archive to catch up", || {
         replay(&archive, RecoveryTarget::Newest).is_ok_and(|list| list == all)
@@ -46,7 +46,7 @@ fn offline_store_does_not_block_writes() {
 
 #[test]
 fn slow_store_does_not_block_writes() {
-    assert_recovers_from(Fault::Slow, None);
+    assert_recovers_from(Fault::BlockWrites, None);
 }
 
 #[test]
@@ -69,9 +69,9 @@ fn lost_store_responses_do_not_duplicate_entries() {
 
 #[test]
 fn long_upload_survives_segment_failures() {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     let member = Member::alone(&archive);
-    member.archive(&"ten parts ".repeat(1_000));
+    member.write_and_flush(&"ten parts ".repeat(1_000));
     let first = member.archiver.status().last_snapshot;
     drop(member.archiver);
     store.fail(Fault::Unsteady);
@@ -79,7 +79,7 @@ fn long_upload_survives_segment_failures() {
         snapshot_interval: Duration::ZERO,
         ..QUICK
     };
-    let member = Member::of(member.replica, &archive, frequent);
+    let member = Member::start_archiver(member.replica, &archive, frequent);
     until("the next snapshot", || {
         member.write("");
         std::thread::sleep(QUICK.max_lag);
@@ -89,7 +89,7 @@ fn long_upload_survives_segment_failures() {
 
 #[test]
 fn store_without_conditional_writes_is_rejected() {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     store.fail(Fault::Unconditional);
     let member = Member::start(alone().disk(MemoryDisk::new()), &archive, QUICK);
     let error = || member.archiver.status().error.unwrap_or_default();
@@ -101,10 +101,10 @@ fn store_without_conditional_writes_is_rejected() {
 
 #[test]
 fn hanging_store_does_not_block_stop() {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     let mut member = Member::alone(&archive);
     member.archiver.drain_timeout = Duration::ZERO;
-    store.fail(Fault::Slow);
+    store.fail(Fault::BlockWrites);
     member.write("one");
     let started_at = Instant::now();
     member.stop();
@@ -113,18 +113,18 @@ fn hanging_store_does_not_block_stop() {
 
 #[test]
 fn long_outage_allows_compaction_and_reports_gap() {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     let member = Member::alone(&archive);
-    let before = member.archive("before");
+    let before = member.write_and_flush("before");
     store.fail(Fault::Offline);
     until("the upload to fail", || {
         member.archiver.status().error.is_some()
     });
     let lost = member.write("lost");
     compact_log(&member.replica);
-    store.fail(Fault::None);
+    store.clear_fault();
     member.flush();
-    let after = member.archive("after");
+    let after = member.write_and_flush("after");
     let all = member.list();
 
     let [one, other] = &spans(&archive)[0][..] else {
@@ -165,9 +165,9 @@ fn long_outage_allows_compaction_and_reports_gap() {
 fn deleted_bucket_is_refilled_without_blocking_writes() {
     // Some stores automatically recreate a missing bucket, in which case no write fails.
     for fault in [Fault::NoBucket, Fault::None] {
-        let (store, archive) = archive();
+        let (store, archive) = new_archive();
         let member = Member::alone(&archive);
-        member.archive("before");
+        member.write_and_flush("before");
         let objects = archive.bucket.list("").expect("listing should succeed");
         store.fail(fault);
         archive
@@ -178,7 +178,7 @@ fn deleted_bucket_is_refilled_without_blocking_writes() {
             member.write("during");
             fault == Fault::None || member.archiver.status().behind_since.is_some()
         });
-        store.fail(Fault::None);
+        store.clear_fault();
         let all = member.list();
         until("the archive to catch up", || {
             replay(&archive, RecoveryTarget::Newest).is_ok_and(|list| list == all)
@@ -188,12 +188,12 @@ fn deleted_bucket_is_refilled_without_blocking_writes() {
 
 #[test]
 fn lost_segment_is_a_gap() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let member = Member::alone(&archive);
-    let before = member.archive("before");
+    let before = member.write_and_flush("before");
     let count = segments(&archive).len();
-    let lost = member.archive("lost");
-    member.archive("after");
+    let lost = member.write_and_flush("lost");
+    member.write_and_flush("after");
     member.stop();
     archive
         .bucket
@@ -222,10 +222,10 @@ fn lost_segment_is_a_gap() {
 
 #[test]
 fn corrupt_last_segment_blocks_neither_restores_nor_next_writer() {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     let Member { replica, archiver } = {
         let member = Member::alone(&archive);
-        member.archive("before");
+        member.write_and_flush("before");
         member.flushed()
     };
     drop(archiver);
@@ -251,9 +251,9 @@ fn corrupt_last_segment_blocks_neither_restores_nor_next_writer() {
             .revision(),
         1
     );
-    Member::of(replica, &archive, QUICK)
+    Member::start_archiver(replica, &archive, QUICK)
         .flushed()
-        .archive("after");
+        .write_and_flush("after");
     let continued = archive.contents().expect("listing should succeed").0[1].id;
     assert_eq!(
         replay(&archive.in_timeline(continued), RecoveryTarget::Newest)

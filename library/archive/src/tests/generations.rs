@@ -28,7 +28,8 @@ impl Host {
         let archive = with_small_parts(Archive::in_store(store.clone()).unwrap());
         let data_dir = dir.path().join("data");
         let mut timelines = archive.bucket.timelines().unwrap().into_iter();
-        let has_run = |timeline: &Timeline| archive.bucket.end(timeline.id).unwrap().is_some();
+        let has_run =
+            |timeline: &Timeline| archive.bucket.chain_end(timeline.id).unwrap().is_some();
         if let Some(newest) = timelines.rfind(has_run) {
             let source = archive.clone().in_timeline(newest.id);
             let past = source.replay(|| Ok(List::default()), RecoveryTarget::Newest);
@@ -54,9 +55,9 @@ impl Host {
 
 /// Returns an archive and its first cluster.
 fn first(settings: Settings) -> (Arc<FaultyStore>, Archive, Host) {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     let host = Host::start(&store, settings, Fault::None);
-    host.member.archive("first");
+    host.member.write_and_flush("first");
     (store, archive, host)
 }
 
@@ -71,7 +72,7 @@ fn writes_before_the_first_snapshot_are_restorable() {
     for command in ["second", "third"] {
         host.kill();
         host = Host::start(&store, QUICK, Fault::PartsRejected);
-        states.push((host.member.archive(command), host.member.list()));
+        states.push((host.member.write_and_flush(command), host.member.list()));
     }
     host.kill();
     archive.verify().unwrap();
@@ -96,7 +97,7 @@ fn repeated_failures_of_snapshots_and_deletions_are_reported() {
         };
         host.store.fail(fault);
         until("the report", is_failing);
-        host.store.fail(Fault::None);
+        host.store.clear_fault();
         until("the recovery", || !is_failing());
     }
 }
@@ -117,7 +118,7 @@ fn random_losses_keep_archived_writes() {
 
 fn run(seed: u64) {
     let (store, archive, mut host) = first(SHORT);
-    let oldest = host.member.archive("oldest");
+    let oldest = host.member.write_and_flush("oldest");
     let mut archived = Vec::new();
     let mut latest = host.member.list();
     // No timeline lasts for a retention period, and the first one must expire nevertheless.
@@ -160,8 +161,8 @@ fn run(seed: u64) {
             });
         }
     }
-    host.store.fail(Fault::None);
-    archived.push((host.member.archive("last"), host.member.list()));
+    host.store.clear_fault();
+    archived.push((host.member.write_and_flush("last"), host.member.list()));
     host.kill();
 
     let cutoff = SystemTime::now() - SHORT.retention;

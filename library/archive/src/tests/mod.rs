@@ -144,11 +144,11 @@ impl Member {
         replicas.map(|replica| {
             let replica = replica.expect("replica should start");
             replica.started().wait().expect("replica should start");
-            Self::of(replica, archive, settings)
+            Self::start_archiver(replica, archive, settings)
         })
     }
 
-    fn of(replica: Replica<List>, archive: &Archive, settings: Settings) -> Self {
+    fn start_archiver(replica: Replica<List>, archive: &Archive, settings: Settings) -> Self {
         let archiver = archive.write_with_revisions(&replica, settings, List::revision);
         let archiver = archiver.expect("archiver should start");
         Self { replica, archiver }
@@ -161,7 +161,7 @@ impl Member {
     }
 
     /// Writes a command, and returns its time once it is archived.
-    fn archive(&self, command: &str) -> SystemTime {
+    fn write_and_flush(&self, command: &str) -> SystemTime {
         let time = self.write(command);
         self.flush();
         time
@@ -192,7 +192,7 @@ impl Member {
     }
 }
 
-fn archive() -> (Arc<FaultyStore>, Archive) {
+fn new_archive() -> (Arc<FaultyStore>, Archive) {
     let store = Arc::new(FaultyStore::default());
     (
         store.clone(),

@@ -10,7 +10,7 @@ use crate::time::cluster_time;
 
 #[test]
 fn every_time_and_revision_is_restored_across_leaders_and_snapshots() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let hub = MemoryCluster::new();
     let settings = Settings {
         snapshot_interval: Duration::from_millis(100),
@@ -73,7 +73,7 @@ fn every_time_and_revision_is_restored_across_leaders_and_snapshots() {
 
 #[test]
 fn target_outside_archive_is_rejected() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let rejection = |target| {
         replay(&archive, target)
             .expect_err("replay should fail")
@@ -81,7 +81,7 @@ fn target_outside_archive_is_rejected() {
     };
     assert!(rejection(RecoveryTarget::Newest).starts_with("nothing is archived"));
     let member = Member::alone(&archive);
-    let now = member.archive("one");
+    let now = member.write_and_flush("one");
     let hour = Duration::from_secs(3_600);
     assert!(
         rejection(RecoveryTarget::At(now - hour)).contains("is before the oldest restorable time")
@@ -100,7 +100,7 @@ fn target_outside_archive_is_rejected() {
 
 #[test]
 fn archive_advances_while_cluster_is_idle() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let member = Member::alone(&archive);
     member.write("one");
     let later = system_time(cluster_time(&member.replica)) + QUICK.max_lag * 10;
@@ -111,10 +111,10 @@ fn archive_advances_while_cluster_is_idle() {
 
 #[test]
 fn revision_includes_later_commands_that_do_not_raise_it() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let member = Member::alone(&archive);
     for command in ["one", SETTING, SETTING, "two", SETTING] {
-        member.archive(command);
+        member.write_and_flush(command);
     }
     let all = member.list();
     for (revision, commands) in [(0, 0), (1, 3), (2, 5)] {
@@ -125,7 +125,7 @@ fn revision_includes_later_commands_that_do_not_raise_it() {
 
 #[test]
 fn idle_cluster_can_be_restored_to_the_present() {
-    let (_, mut archive) = archive();
+    let (_, mut archive) = new_archive();
     // The reader waits for at most twice the idle interval, so use a long interval to leave enough
     // time on a heavily loaded host.
     let settings = Settings {
@@ -133,7 +133,7 @@ fn idle_cluster_can_be_restored_to_the_present() {
         ..QUICK
     };
     let member = Member::start(alone().disk(MemoryDisk::new()), &archive, settings).flushed();
-    member.archive("one");
+    member.write_and_flush("one");
     // A reader reads the wall clock before each attempt.
     static ATTEMPTS: AtomicUsize = AtomicUsize::new(0);
     archive.wall = || {
@@ -155,7 +155,7 @@ fn idle_cluster_can_be_restored_to_the_present() {
 
 #[test]
 fn time_after_the_cluster_stopped_is_rejected() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     Member::alone(&archive).stop();
     let time = SystemTime::now() + Duration::from_millis(200);
     until("that time", || time.elapsed().is_ok());
@@ -167,7 +167,7 @@ fn time_after_the_cluster_stopped_is_rejected() {
 
 #[test]
 fn last_writes_are_archived_on_stop() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let infrequent = Settings {
         max_lag: Duration::from_secs(3_600),
         ..QUICK
@@ -193,7 +193,7 @@ fn encrypted_archive_reveals_dates_but_no_data() {
         .clone()
         .with_key(Key::new(&[7; 32]).expect("key should be long enough"));
     let member = Member::alone(&archive);
-    let day = crate::time::Utc(member.archive("a secret")).to_string()[..10].to_owned();
+    let day = crate::time::Utc(member.write_and_flush("a secret")).to_string()[..10].to_owned();
     member.stop();
     assert!(segments(&archive).iter().any(|name| name.contains(&day)));
     for object in archive.bucket.list("").expect("listing should succeed") {
@@ -220,13 +220,13 @@ fn encrypted_archive_reveals_dates_but_no_data() {
 
 #[test]
 fn last_revision_before_a_gap_names_a_usable_time() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let member = Member::alone(&archive);
-    member.archive("one");
+    member.write_and_flush("one");
     let expected = member.list();
     let count = segments(&archive).len();
-    member.archive(SETTING);
-    member.archive("two");
+    member.write_and_flush(SETTING);
+    member.write_and_flush("two");
     member.stop();
     archive
         .bucket

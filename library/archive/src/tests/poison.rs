@@ -57,7 +57,7 @@ fn restore_and_write(archive: &Archive, target: RecoveryTarget<Fragile>) -> Vec<
 
 #[test]
 fn newest_archived_state_precedes_a_poison_entry() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let builder = alone().disk(MemoryDisk::new());
     let replica = builder.start(Fragile::default).unwrap();
     let archiver = archive.write(&replica, QUICK).unwrap();
@@ -78,11 +78,11 @@ fn newest_archived_state_precedes_a_poison_entry() {
 
 #[test]
 fn restore_to_an_earlier_time_omits_an_archived_poison_entry() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     // The state machine of this member can apply the entry, so the entry reaches the archive.
     let member = Member::alone(&archive);
-    let before = member.archive("before");
-    member.archive(POISON);
+    let before = member.write_and_flush("before");
+    member.write_and_flush(POISON);
     member.stop();
     let newest = || archive.replay(|| Ok(Fragile::default()), RecoveryTarget::Newest);
     assert!(catch_unwind(AssertUnwindSafe(newest)).is_err());

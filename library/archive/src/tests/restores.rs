@@ -8,13 +8,13 @@ use super::*;
 
 /// Returns an archive with at least two snapshots, and its final state.
 fn with_snapshots() -> (Arc<FaultyStore>, Archive, List) {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     let frequent = Settings {
         snapshot_interval: Duration::ZERO,
         ..QUICK
     };
     let member = Member::start(alone().disk(MemoryDisk::new()), &archive, frequent).flushed();
-    let written = member.archive(&"three parts ".repeat(200));
+    let written = member.write_and_flush(&"three parts ".repeat(200));
     for _ in 0..2 {
         let last = member.archiver.status().last_snapshot.max(Some(written));
         until("a snapshot", || {
@@ -53,7 +53,7 @@ fn store_failure_is_not_reported_as_corruption() {
 
 #[test]
 fn unread_object_is_not_suggested_for_removal() {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     Member::alone(&archive).stop();
     store.fail(Fault::NotFound);
     let error = archive
@@ -78,10 +78,10 @@ fn corrupt_snapshot_falls_back_to_an_older_one() {
 
 #[test]
 fn read_only_restore_gives_equal_states_the_same_cluster() {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     let old = Member::alone(&archive);
-    let early = old.archive("early");
-    let late = old.archive("late");
+    let early = old.write_and_flush("early");
+    let late = old.write_and_flush("late");
     let branch = |id: u64, time| {
         let archive = archive.clone().read_only();
         archive
@@ -92,7 +92,7 @@ fn read_only_restore_gives_equal_states_the_same_cluster() {
         past.unwrap().branch(member, 1, 100).unwrap().1
     };
     let first = branch(1, early);
-    old.archive("the source cluster is still running");
+    old.write_and_flush("the source cluster is still running");
     store.fail(Fault::Full);
     let error = archive.check_writable();
     assert!(
@@ -105,7 +105,7 @@ fn read_only_restore_gives_equal_states_the_same_cluster() {
 
 #[test]
 fn dry_run_detects_a_conflict_and_changes_nothing() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     Member::alone(&archive).stop();
     let branch = |archive: &Archive, id: u64| {
         archive.check_writable()?;

@@ -15,7 +15,7 @@ fn start(archive: &Archive, settings: Settings) -> Member {
 
 #[test]
 fn pruning_keeps_every_retained_time_restorable() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let member = start(&archive, SHORT);
     let names = |dir: &str| {
         archive
@@ -26,7 +26,7 @@ fn pruning_keeps_every_retained_time_restorable() {
             .map(|object| object.location)
     };
     let timeline = archive.contents().expect("listing should succeed").0[0].id;
-    let first = member.archive("first");
+    let first = member.write_and_flush("first");
     let old: Vec<_> = names(&timeline.to_string())
         .filter(|path| path.filename() != Some("begin"))
         .collect();
@@ -62,10 +62,10 @@ fn pruning_keeps_every_retained_time_restorable() {
 
 #[test]
 fn old_timeline_is_pruned_only_once_successor_outlives_retention() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let retention = Duration::from_secs(1);
     let old = start(&archive, Settings { retention, ..QUICK });
-    let stopped_at = old.archive("the only copy");
+    let stopped_at = old.write_and_flush("the only copy");
     old.stop();
     until("the timeline to expire", || {
         stopped_at
@@ -107,20 +107,20 @@ fn old_timeline_is_pruned_only_once_successor_outlives_retention() {
 
 #[test]
 fn downtime_of_the_writer_does_not_expire_other_timelines() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let retention = Duration::from_secs(1);
     let settings = Settings { retention, ..SHORT };
     let Member { replica, archiver } = start(&archive, settings);
     drop(archiver);
     let production = start(&archive, Settings { retention, ..QUICK });
-    let lost_at = production.archive("the only copy");
+    let lost_at = production.write_and_flush("the only copy");
     production.stop();
     until("the retention period to pass", || {
         lost_at.elapsed().is_ok_and(|age| age > retention * 2)
     });
 
     let resumed_at = Instant::now();
-    let copy = Member::of(replica, &archive, settings);
+    let copy = Member::start_archiver(replica, &archive, settings);
     until("the timeline to be pruned", || {
         copy.write("more");
         archive.contents().unwrap().0[1].snapshots == 0
@@ -131,7 +131,7 @@ fn downtime_of_the_writer_does_not_expire_other_timelines() {
 
 #[test]
 fn shorter_retention_frees_space_in_full_store() {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     let Member { replica, archiver } = start(
         &archive,
         Settings {
@@ -143,7 +143,7 @@ fn shorter_retention_frees_space_in_full_store() {
     until("some snapshots", || snapshots() > 3);
     drop(archiver);
     store.fail(super::store::Fault::Full);
-    let _member = Member::of(
+    let _member = Member::start_archiver(
         replica,
         &archive,
         Settings {
@@ -156,7 +156,7 @@ fn shorter_retention_frees_space_in_full_store() {
 
 #[test]
 fn pruning_keeps_the_last_clock_sample_before_the_oldest_segment() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let Member { replica, archiver } = start(&archive, QUICK);
     drop(archiver);
     let timeline = archive.contents().unwrap().0[0].id;
@@ -170,7 +170,7 @@ fn pruning_keeps_the_last_clock_sample_before_the_oldest_segment() {
     };
     put(0);
     put(1);
-    let member = Member::of(replica, &archive, SHORT).flushed();
+    let member = Member::start_archiver(replica, &archive, SHORT).flushed();
     put(2);
     let remaining = || archive.bucket.samples(timeline).unwrap();
     until("the oldest sample to be pruned", || {

@@ -72,18 +72,18 @@ pub struct Simulated {
 impl Simulated {
     /// Creates a timeline that has a snapshot at [`START`].
     pub fn new(segment_interval: u64) -> Self {
-        let (store, archive) = archive();
+        let (store, archive) = new_archive();
         let timeline = Timeline::after(&[]).unwrap();
         archive.bucket.create(&timeline.path(), &timeline).unwrap();
         let end = ChainEnd {
             name: SegmentName::BEGIN,
-            run: 2,
-            until: START,
+            first_since_gap: 2,
+            complete_until: START,
             last: LastEntry::new(LogId::new(1, 1), START),
-            directories: vec![1, 2, 3],
+            directory_ids: vec![1, 2, 3],
             revision: 0,
-            retention: 14 * DAY,
-            idle_interval: 10 * SECOND,
+            retention_nanos: 14 * DAY,
+            idle_interval_nanos: 10 * SECOND,
             clock: ClockSample::in_sync(START),
             timeline,
         };
@@ -105,7 +105,7 @@ impl Simulated {
     /// Writes segments, and a snapshot at the start of each hour.
     pub fn run(&mut self, duration: u64) {
         for _ in 0..duration / self.segment_interval {
-            if self.end.until.is_multiple_of(HOUR) && !self.end.is_gap() {
+            if self.end.complete_until.is_multiple_of(HOUR) && !self.end.is_gap() {
                 self.snapshot();
             }
             self.end.name = self.end.next();
@@ -117,14 +117,14 @@ impl Simulated {
     /// Writes one empty segment that covers `duration`, as after a downtime.
     pub fn skip(&mut self, duration: u64) {
         self.end.name = self.end.next();
-        self.end.until += duration;
+        self.end.complete_until += duration;
         self.append(Vec::new());
     }
 
     /// Loses the writes of one segment, records a gap, and resumes with a snapshot.
     pub fn gap(&mut self) {
         self.end.name = self.end.next();
-        self.end.run = self.end.name.number + 2;
+        self.end.first_since_gap = self.end.name.number + 2;
         for _ in 0..WRITES_PER_SEGMENT {
             self.write();
         }
@@ -133,12 +133,12 @@ impl Simulated {
     }
 
     fn write(&mut self) -> Entry {
-        let time = self.end.until + self.segment_interval / WRITES_PER_SEGMENT;
+        let time = self.end.complete_until + self.segment_interval / WRITES_PER_SEGMENT;
         let position = LogId::new(self.end.last.position.index + 1, 1);
         let payload = Bytes::from(time.to_string());
         self.states
             .push((time, hash((self.state_at(time), &payload))));
-        self.end.until = time;
+        self.end.complete_until = time;
         self.end.last = LastEntry::new(position, time);
         let checksum = crc32c::crc32c(&payload);
         Entry {
@@ -159,14 +159,14 @@ impl Simulated {
         assert!(
             self.archive
                 .bucket
-                .append(&segment, || self.end.until)
+                .append(&segment, || self.end.complete_until)
                 .unwrap()
         );
     }
 
     fn snapshot(&self) {
         let bucket = &self.archive.bucket;
-        let time = self.end.until;
+        let time = self.end.complete_until;
         let first = self.end.next();
         let state = self.state_at(time);
         let replica = alone()
@@ -180,7 +180,7 @@ impl Simulated {
             .unwrap();
         let manifest = Manifest {
             position: self.end.last.position,
-            first,
+            first_segment: first,
             started_at: time,
             parts,
         };
@@ -231,6 +231,6 @@ impl Simulated {
     pub fn corrupt(&self, name: &str) {
         self.store.fail(Fault::CorruptWrites);
         self.archive.bucket.put(name, &[]).unwrap();
-        self.store.fail(Fault::None);
+        self.store.clear_fault();
     }
 }

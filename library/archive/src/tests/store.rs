@@ -18,7 +18,7 @@ pub enum Fault {
     None,
     Offline,
     /// Writes block until the fault is cleared.
-    Slow,
+    BlockWrites,
     Full,
     WrongCredentials,
     NoBucket,
@@ -52,6 +52,10 @@ pub struct FaultyStore {
 impl FaultyStore {
     pub fn fail(&self, fault: Fault) {
         *self.fault.lock() = fault;
+    }
+
+    pub fn clear_fault(&self) {
+        self.fail(Fault::None);
     }
 
     /// Returns another route to the same objects, which has its own faults.
@@ -122,7 +126,7 @@ impl ObjectStore for FaultyStore {
         payload: PutPayload,
         options: PutOptions,
     ) -> Result<PutResult> {
-        while self.fault() == Fault::Slow {
+        while self.fault() == Fault::BlockWrites {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         self.check()?;

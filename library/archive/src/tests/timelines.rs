@@ -27,13 +27,18 @@ fn newest_of(archive: &Archive, timeline: TimelineId) -> List {
     .expect("replay should succeed")
 }
 
+fn newest_of_each(archive: &Archive) -> Vec<List> {
+    let ids = timelines(archive).into_iter();
+    ids.map(|id| newest_of(archive, id)).collect()
+}
+
 #[test]
 fn two_restores_of_same_time_get_separate_timelines() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let dir = tempfile::tempdir().expect("temp dir should be writable");
     let old = Member::alone(&archive);
-    let good = old.archive("good");
-    old.archive("a mistake");
+    let good = old.write_and_flush("good");
+    old.write_and_flush("a mistake");
     let mut clusters = vec![old];
     for name in ["one", "other"] {
         let dir = dir.path().join(name);
@@ -48,7 +53,7 @@ fn two_restores_of_same_time_get_separate_timelines() {
             restored.expect("restore should succeed").0,
             member.replica.status().cluster_id
         );
-        member.archive(name);
+        member.write_and_flush(name);
         let commands: Vec<Bytes> = member.list().0.into_iter().map(|entry| entry.1).collect();
         assert_eq!(commands, ["good", name]);
         clusters.push(member);
@@ -70,11 +75,11 @@ fn two_restores_of_same_time_get_separate_timelines() {
 
 #[test]
 fn other_members_restore_from_first_members_timeline() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let dir = tempfile::tempdir().expect("temp dir should be writable");
     let old = Member::alone(&archive);
-    let good = old.archive("good");
-    old.archive("a mistake");
+    let good = old.write_and_flush("good");
+    old.write_and_flush("a mistake");
     let members = [(1, "1"), (2, "2")];
     let restore = |id: u64, token: &str, target| {
         let member = Restoration::new(id, members, "").cluster_token(token);
@@ -111,10 +116,10 @@ fn other_members_restore_from_first_members_timeline() {
 
 #[test]
 fn concurrently_created_timelines_get_increasing_revisions() {
-    let (_, archive) = archive();
+    let (_, archive) = new_archive();
     let old = Member::alone(&archive);
     for command in ["one", "two", "three"] {
-        old.archive(command);
+        old.write_and_flush(command);
     }
     let mut revisions = std::thread::scope(|scope| {
         let threads: [_; 8] =
@@ -133,8 +138,8 @@ fn concurrently_created_timelines_get_increasing_revisions() {
 
 #[test]
 fn second_restore_with_the_same_cluster_id_gets_new_timeline() {
-    let (_, source) = archive();
-    let (_, archive) = archive();
+    let (_, source) = new_archive();
+    let (_, archive) = new_archive();
     Member::alone(&source).stop();
     let dir = tempfile::tempdir().expect("temp dir should be writable");
     // A restore from a read-only archive derives the cluster id from the state.
@@ -148,7 +153,7 @@ fn second_restore_with_the_same_cluster_id_gets_new_timeline() {
         alone().data_dir(dir)
     });
     let old = Member::start(old, &archive, QUICK).flushed();
-    old.archive("old");
+    old.write_and_flush("old");
     let list = old.list();
     let cluster = old.replica.status().cluster_id;
     let last = old.replica.status().last_index;
@@ -160,46 +165,40 @@ fn second_restore_with_the_same_cluster_id_gets_new_timeline() {
         new.propose("new".into()).wait().is_ok() && new.status().applied > last
     });
     compact_log(&new);
-    let new = Member::of(new, &archive, QUICK).flushed();
+    let new = Member::start_archiver(new, &archive, QUICK).flushed();
 
     assert_eq!(new.replica.status().cluster_id, cluster);
-    let found: Vec<List> = timelines(&archive)
-        .into_iter()
-        .map(|id| newest_of(&archive, id))
-        .collect();
+    let found = newest_of_each(&archive);
     assert_eq!(found, [list, new.list()]);
 }
 
 #[test]
 fn concurrent_copies_of_cluster_get_separate_timelines() {
-    let (store, archive) = archive();
+    let (store, archive) = new_archive();
     let dir = tempfile::tempdir().expect("temp dir should be writable");
     let dirs = ["one", "other"].map(|name| dir.path().join(name));
     let start = |dir: &Path| Member::start(alone().data_dir(dir), &archive, QUICK);
     let original = start(&dirs[0]).flushed();
-    original.archive("common");
+    original.write_and_flush("common");
     original.stop();
     copy_dir(&dirs[0], &dirs[1]);
 
     // Both copies of the replica find the timeline's last entry in their logs, and then try to
     // write the same segment.
-    store.fail(store::Fault::Slow);
+    store.fail(store::Fault::BlockWrites);
     let copies = dirs.each_ref().map(|dir| start(dir));
     until("both to take over", || {
         copies
             .iter()
             .all(|copy| copy.archiver.status().last_snapshot.is_some())
     });
-    store.fail(store::Fault::None);
+    store.clear_fault();
     for round in 0..5 {
-        copies[0].archive(&format!("one {round}"));
-        copies[1].archive(&format!("other {round}"));
+        copies[0].write_and_flush(&format!("one {round}"));
+        copies[1].write_and_flush(&format!("other {round}"));
     }
 
-    let found: Vec<List> = timelines(&archive)
-        .into_iter()
-        .map(|id| newest_of(&archive, id))
-        .collect();
+    let found = newest_of_each(&archive);
     assert_eq!(found.len(), 2);
     assert!(
         copies.iter().all(|copy| found.contains(&copy.list())),

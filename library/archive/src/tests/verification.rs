@@ -55,13 +55,13 @@ fn every_missing_segment_and_part_is_reported() {
 #[test]
 fn writer_reports_a_missing_object_and_takes_a_snapshot() {
     for dir in ["/log/2", "/parts/"] {
-        let (_, mut archive) = archive();
+        let (_, mut archive) = new_archive();
         archive.bucket.merge_policy = MergePolicy {
             window: SECOND / 10,
             delay: HOUR,
         };
         let member = Member::alone(&archive);
-        member.archive("write");
+        member.write_and_flush("write");
         let corruption = || member.archiver.status().corruption;
         assert_eq!(corruption(), None);
         let name = objects_with(&archive, dir).remove(0);

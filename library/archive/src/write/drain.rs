@@ -20,7 +20,7 @@ impl<M: RawStateMachine> Job<M> {
     /// Retries until the applied entries are archived or the task is canceled.
     pub(super) fn drain(&self) {
         let applied = self.replica.status().applied;
-        while !self.progress.covers(0, applied)
+        while !self.progress.covers_index(applied)
             && !self.bucket.cancel.is_cancelled()
             && self.replica.status().stopped.is_none()
         {

@@ -35,7 +35,7 @@ impl Maintenance {
             if !task.is_finished() {
                 return Ok(None);
             }
-            let findings = task.result().flatten();
+            let findings = task.take_result().flatten();
             if findings.is_some() || *started == current {
                 return Ok(findings);
             }
@@ -43,14 +43,14 @@ impl Maintenance {
         let end = end.clone();
         let progress = job.progress.clone();
         let task = Task::start("archive-merge", &job.bucket, move |bucket| {
-            run(&bucket, &end, &progress)
+            merge_and_check(&bucket, &end, &progress)
         })?;
         self.latest = Some((current, task));
         Ok(None)
     }
 }
 
-fn run(bucket: &Bucket, end: &ChainEnd, progress: &Progress) -> Option<Findings> {
+fn merge_and_check(bucket: &Bucket, end: &ChainEnd, progress: &Progress) -> Option<Findings> {
     let timeline = end.timeline.id;
     let mut findings = Findings::default();
     match merge(bucket, timeline, end.name, &mut findings) {

@@ -69,18 +69,18 @@ impl Merger<'_> {
                     && segment.follows(object.first, &last.end)
             });
             if !continues || bytes >= MERGED_BYTES {
-                self.replace(&batch)?;
+                self.merge_batch(&batch)?;
                 batch = Vec::new();
                 bytes = 0;
             }
             bytes += segment.entries.iter().map(Entry::bytes).sum::<usize>();
             batch.push(segment);
         }
-        self.replace(&batch)
+        self.merge_batch(&batch)
     }
 
     /// Replaces consecutive segments with one merged segment.
-    fn replace(&mut self, batch: &[Segment]) -> Result<()> {
+    fn merge_batch(&mut self, batch: &[Segment]) -> Result<()> {
         let (Some(first), Some(last)) = (batch.first(), batch.last()) else {
             return Ok(());
         };

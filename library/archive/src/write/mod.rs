@@ -105,7 +105,7 @@ impl Archive {
             stopping: stopping.clone(),
         };
         let task = Task::start("archive", &self.bucket, move |bucket| {
-            let warnings = job.progress.clone().warn();
+            let warnings = job.progress.clone().warn_while_lagging();
             let warnings = bucket.cancel.clone().run_until_cancelled_owned(warnings);
             bucket.runtime.spawn(warnings);
             job.bucket = bucket;
@@ -167,7 +167,7 @@ impl<M: RawStateMachine> Archiver<M> {
         while !self.task.is_finished() && started_at.elapsed() < self.drain_timeout {
             thread::sleep(POLL_INTERVAL / 5);
         }
-        if !self.task.is_finished() || (was_leader && !self.progress.covers(0, applied)) {
+        if !self.task.is_finished() || (was_leader && !self.progress.covers_index(applied)) {
             let error = self.progress.status().error;
             let reason = error.map_or_else(String::new, |message| format!(": {message}"));
             tracing::warn!("stopping before the last writes are archived{reason}");

@@ -88,6 +88,7 @@ impl<M: RawStateMachine> Monitor<M> {
                 return;
             }
             let until = self.known.as_ref().map(|(_, end)| end.restorable_until());
+            // The `begin` segment has no start time, so it cannot show when the lag started.
             let since = until.filter(|nanos| *nanos > 0);
             let since = since.unwrap_or(*first_missed.get_or_insert(time));
             if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
@@ -179,16 +180,16 @@ impl<M: RawStateMachine> Monitor<M> {
         let cluster = self.replica.status().cluster_id;
         let is_related = |end: &ChainEnd| {
             let mut directories = members.iter().filter_map(|member| member.directory_id);
-            directories.any(|id| end.directories.contains(&id))
+            directories.any(|id| end.directory_ids.contains(&id))
         };
         let mut ends = Vec::new();
         for timeline in self.bucket.timelines()? {
             if timeline.cluster == cluster {
-                let end = self.bucket.end(timeline.id)?.filter(is_related);
+                let end = self.bucket.chain_end(timeline.id)?.filter(is_related);
                 ends.extend(end.map(|end| (timeline.id, end)));
             }
         }
-        self.known = ends.into_iter().max_by_key(|(_, end)| end.until);
+        self.known = ends.into_iter().max_by_key(|(_, end)| end.complete_until);
         Ok(())
     }
 }

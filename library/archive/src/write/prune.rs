@@ -10,12 +10,12 @@ use crate::names::{SegmentName, SnapshotName, TimelineId};
 use crate::snapshot::Manifest;
 use crate::timeline::Timeline;
 
-/// Prunes all timelines. `newest` is the newest snapshot of `own`. `retention` is in nanoseconds.
+/// Prunes all timelines. `newest` is the newest snapshot of `own`.
 pub(crate) fn prune(
     bucket: &Bucket,
     own: &Timeline,
     newest: SnapshotName,
-    retention: u64,
+    retention_nanos: u64,
 ) -> Result<()> {
     let Some(stored) = bucket.find(&newest.path(own.id))? else {
         return Ok(());
@@ -28,7 +28,7 @@ pub(crate) fn prune(
         .min(stored_at.map_or(0, |nanos| nanos.max(0) as u64));
     let timelines = bucket.timelines()?;
     let needed = needed_snapshot(bucket, &timelines, own.id)?;
-    prune_one(bucket, own.id, now, retention, needed)?;
+    prune_one(bucket, own.id, now, retention_nanos, needed)?;
     prune_others(bucket, &timelines, own, newest, now)
 }
 
@@ -47,24 +47,15 @@ fn prune_others(
     let mut successor = own;
     let downtimes = downtimes(bucket, own.id, now)?;
     for other in timelines.iter().rev().filter(|other| other.id != own.id) {
-        let Some(end) = bucket.end(other.id)? else {
+        let Some(end) = bucket.chain_end(other.id)? else {
             continue;
         };
-        // The time in which no cluster ran does not count. Otherwise, a cluster that was restored,
-        // restarted or started empty by mistake could delete the only backup of one that stopped
-        // long ago.
-        let since_end = |time: &Range<u64>| time.end.saturating_sub(time.start.max(end.until));
-        let idle = successor.opened.saturating_sub(end.until);
-        let now = now.saturating_sub(
-            downtimes
-                .iter()
-                .map(since_end)
-                .fold(idle, u64::saturating_add),
-        );
+        let handover = end.complete_until..successor.created_at;
+        let clock = retention_clock(now, handover, &downtimes);
         let origin = successor.origin.as_ref();
         let is_ancestor = origin.is_some_and(|origin| origin.timeline == other.id);
         let needed = needed_snapshot(bucket, timelines, other.id)?;
-        if needed.is_none() && end.until < now.saturating_sub(end.retention) {
+        if needed.is_none() && end.complete_until < clock.saturating_sub(end.retention_nanos) {
             let snapshots = bucket.snapshots(other.id)?;
             if !snapshots.is_empty() {
                 bucket.verify_snapshot(own.id, newest)?;
@@ -73,7 +64,7 @@ fn prune_others(
             // Keep the last segment, because it records the highest revision.
             remove_before(bucket, other.id, u64::MAX, end.name)?;
         } else if is_ancestor {
-            prune_one(bucket, other.id, now, end.retention, needed)?;
+            prune_one(bucket, other.id, clock, end.retention_nanos, needed)?;
         }
         if is_ancestor {
             successor = other;
@@ -82,14 +73,31 @@ fn prune_others(
     Ok(())
 }
 
+/// Returns the time against which the retention of another timeline is measured. It is `now`, minus
+/// the periods since the end of that timeline in which no cluster ran: the `handover` from its end
+/// to the creation of its successor, and the `downtimes` of the current cluster.
+///
+/// If these periods counted, a cluster that was restored, restarted or started empty by mistake
+/// could delete the only backup of a cluster that stopped long ago.
+fn retention_clock(now: u64, handover: Range<u64>, downtimes: &[Range<u64>]) -> u64 {
+    let ended_at = handover.start;
+    let since_end = |period: &Range<u64>| period.end.saturating_sub(period.start.max(ended_at));
+    let periods = downtimes.iter().chain([&handover]);
+    periods.map(since_end).fold(now, u64::saturating_sub)
+}
+
 /// Returns the periods in the retained log of `own` in which its cluster archived nothing.
 fn downtimes(bucket: &Bucket, own: TimelineId, now: u64) -> Result<Vec<Range<u64>>> {
-    let Some(end) = bucket.end(own)? else {
+    let Some(end) = bucket.chain_end(own)? else {
         return Ok(Vec::new());
     };
-    // A running cluster starts an object in every merge window, or idle interval if that is longer.
-    let max_interval = bucket.merge_policy.window.min(end.retention / 2) + 2 * end.idle_interval;
-    let (log, _) = bucket.log(own)?;
+    // A running cluster starts a segment in every idle interval, but merging leaves only one start
+    // time per window. Start times are therefore at most a window plus two idle intervals apart,
+    // one of which is a margin. The window is capped at half of the retention period, so that a
+    // downtime is detected even if that period is very short.
+    let window = bucket.merge_policy.window.min(end.retention_nanos / 2);
+    let max_interval = window + 2 * end.idle_interval_nanos;
+    let log = bucket.log(own)?;
     let starts = log.iter().map(|object| object.first.from);
     // The `begin` segment has no start time.
     let mut times: Vec<u64> = starts.filter(|time| (1..now).contains(time)).collect();
@@ -115,7 +123,7 @@ fn needed_snapshot(
                 .snapshots(timeline.id)?
                 .iter()
                 .any(|name| name.is_inherited)
-            && bucket.end(timeline.id)?.is_some()
+            && bucket.chain_end(timeline.id)?.is_some()
         {
             needed.push(origin.snapshot);
         }
@@ -128,10 +136,10 @@ fn prune_one(
     bucket: &Bucket,
     timeline: TimelineId,
     now: u64,
-    retention: u64,
+    retention_nanos: u64,
     needed: Option<SnapshotName>,
 ) -> Result<()> {
-    let expired_at = now.saturating_sub(retention);
+    let expired_at = now.saturating_sub(retention_nanos);
     let until = needed.map_or(expired_at, |name| name.time.min(expired_at));
     // Thinning also runs if expiry fails.
     let expired = expire(bucket, timeline, until, now);
@@ -148,13 +156,18 @@ fn expire(bucket: &Bucket, timeline: TimelineId, until: u64, now: u64) -> Result
         return Ok(());
     };
     old.retain(|snapshot| snapshot.is_inherited || *snapshot < retained);
-    let retained: Manifest = if old.is_empty() {
+    let manifest: Manifest = if old.is_empty() {
         bucket.read(&retained.path(timeline))?
     } else {
         bucket.verify_snapshot(timeline, retained)?
     };
     bucket.delete(old.iter().map(|snapshot| snapshot.path(timeline)))?;
-    remove_before(bucket, timeline, retained.started_at, retained.first)
+    remove_before(
+        bucket,
+        timeline,
+        manifest.started_at,
+        manifest.first_segment,
+    )
 }
 
 /// Deletes the parts of snapshots that were started before `started_at`, and the segments and clock
@@ -178,7 +191,24 @@ fn remove_before(
     samples.retain(|sample| sample.cluster <= first.from);
     samples.pop();
     bucket.delete(samples.iter().map(|sample| sample.path(timeline)))?;
-    let (mut old, _) = bucket.log(timeline)?;
+    let mut old = bucket.log(timeline)?;
     old.retain(|object| object.last < first.number);
     bucket.delete(old.iter().map(|object| object.path(timeline)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retention_clock_stops_while_no_cluster_runs() {
+        assert_eq!(retention_clock(100, 10..10, &[]), 100);
+        assert_eq!(retention_clock(100, 10..30, &[]), 80);
+        assert_eq!(retention_clock(100, 10..30, &[40..45, 50..60]), 65);
+    }
+
+    #[test]
+    fn retention_clock_ignores_downtime_before_the_timeline_ended() {
+        assert_eq!(retention_clock(100, 20..20, &[0..5, 15..30]), 90);
+    }
 }

@@ -70,7 +70,7 @@ impl Snapshots {
         let is_due = self.is_due(job);
         let next = match &mut self.next {
             Next::NotStarted if is_due => job.start_upload(timeline, end.next()),
-            Next::Uploading(task) => match task.result() {
+            Next::Uploading(task) => match task.take_result() {
                 Some(manifest) => {
                     manifest.and_then(|done| job.finish_upload(done).map_err(io::Error::other))
                 }
@@ -131,7 +131,7 @@ impl Snapshots {
             manifest,
             applied,
         } = self.next
-            && name.time <= end.until
+            && name.time <= end.complete_until
             && applied <= end.last.position.index
         {
             // A new leader's clock may be slightly behind the timestamps of the entries.
@@ -152,7 +152,7 @@ impl Snapshots {
     pub fn prune<M: RawStateMachine>(&mut self, job: &Job<M>, timeline: &Timeline) -> Result<()> {
         let is_due = |newest: &SnapshotName| {
             let pruned = self.pruned.as_mut();
-            pruned.is_none_or(|(after, task)| after != newest && task.result().is_some())
+            pruned.is_none_or(|(after, task)| after != newest && task.take_result().is_some())
         };
         let Some(newest) = self.newest.filter(|name| !name.is_inherited).filter(is_due) else {
             return Ok(());
@@ -197,7 +197,7 @@ impl<M: RawStateMachine> Job<M> {
             let parts = Parts::new(bucket, timeline, started_at).upload(snapshot)?;
             Ok(Manifest {
                 position,
-                first,
+                first_segment: first,
                 started_at,
                 parts,
             })
@@ -212,7 +212,7 @@ impl<M: RawStateMachine> Job<M> {
         let name = SnapshotName {
             revision: self.read_revision()?,
             time: cluster_time(&self.replica),
-            segment: manifest.first.number,
+            segment: manifest.first_segment.number,
             is_inherited: false,
         };
         Ok(Next::Uploaded {

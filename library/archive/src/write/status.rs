@@ -164,9 +164,9 @@ impl Progress {
     /// Records the end of the chain, and the time of the newest snapshot.
     pub fn record_archived(&self, end: &ChainEnd, snapshot: u64) {
         let mut state = self.state();
-        state.restorable_time = end.until;
+        state.restorable_time = end.complete_until;
         state.restorable_index = end.last.position.index;
-        state.complete_until = end.until;
+        state.complete_until = end.complete_until;
         state.last_snapshot = Some(snapshot);
     }
 
@@ -226,9 +226,13 @@ impl Progress {
         state.restorable_time >= time && state.restorable_index >= index
     }
 
+    pub fn covers_index(&self, index: u64) -> bool {
+        self.state().restorable_index >= index
+    }
+
     /// Logs warnings while the archive lags. The writer thread cannot log them, because it may be
     /// blocked on a slow store.
-    pub async fn warn(self: Arc<Self>) {
+    pub async fn warn_while_lagging(self: Arc<Self>) {
         let interval = (self.tolerated_lag / LAG_TOLERANCE).max(Duration::from_millis(10));
         let mut warned_at: Option<Instant> = None;
         loop {

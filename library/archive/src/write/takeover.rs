@@ -33,7 +33,7 @@ impl<M: RawStateMachine> Job<M> {
             .rev()
             .filter(|timeline| timeline.cluster == cluster)
         {
-            let end = self.bucket.end(timeline.id)?;
+            let end = self.bucket.chain_end(timeline.id)?;
             // After the barrier, this replica has applied everything that an earlier leader
             // archived.
             if end.is_some() {
@@ -64,7 +64,7 @@ impl<M: RawStateMachine> Job<M> {
             .rev()
             .filter(|timeline| timeline.cluster == cluster)
         {
-            if let Some(end) = self.bucket.end(timeline.id)?
+            if let Some(end) = self.bucket.chain_end(timeline.id)?
                 && matches!(self.log_match(&timeline, &end)?, LogMatch::Same)
             {
                 return Ok(Some((timeline, end)));
@@ -74,8 +74,8 @@ impl<M: RawStateMachine> Job<M> {
     }
 
     fn log_match(&self, timeline: &Timeline, end: &ChainEnd) -> Result<LogMatch> {
-        let directories = self.directories()?;
-        let is_related = directories.iter().any(|id| end.directories.contains(id));
+        let directories = self.directory_ids()?;
+        let is_related = directories.iter().any(|id| end.directory_ids.contains(id));
         if !is_related || self.is_blocked(timeline, end)? {
             return Ok(LogMatch::Other);
         }
@@ -87,10 +87,10 @@ impl<M: RawStateMachine> Job<M> {
         if index > self.replica.status().applied {
             return Ok(LogMatch::Other);
         }
-        match self.entries(index, 0) {
+        match self.entry_at(index) {
             Err(ArchiveError::Read(ReadError::Compacted { .. })) => Ok(LogMatch::Unknown),
-            entries => match entries?.first() {
-                Some(own) if LastEntry::of(own) == end.last => Ok(LogMatch::Same),
+            read => match read? {
+                Some(own) if LastEntry::from_entry(&own) == end.last => Ok(LogMatch::Same),
                 Some(_) => Ok(LogMatch::Other),
                 None => Err(ArchiveError::Interrupted("the log has not been synced yet")),
             },
@@ -130,7 +130,7 @@ impl<M: RawStateMachine> Job<M> {
     }
 
     /// Returns the ids of the members' data directories.
-    pub(super) fn directories(&self) -> Result<Vec<u64>> {
+    pub(super) fn directory_ids(&self) -> Result<Vec<u64>> {
         let members = self.replica.status().members;
         let ids: Vec<u64> = members
             .iter()

@@ -31,7 +31,7 @@ impl<T: Send + 'static> Task<T> {
 
 impl<T> Task<T> {
     /// Takes the result if the work has finished.
-    pub fn result(&mut self) -> Option<T> {
+    pub fn take_result(&mut self) -> Option<T> {
         let thread = self.thread.take_if(|handle| handle.is_finished())?;
         Some(thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
     }

@@ -15,7 +15,7 @@ pub(super) fn thin(bucket: &Bucket, timeline: TimelineId, now: u64) -> Result<()
     all.retain(|snapshot| !snapshot.is_inherited);
     let mut old = all.clone();
     old.retain(|snapshot| snapshot.time / NANOS_PER_DAY + 1 < now / NANOS_PER_DAY);
-    let runs = runs(bucket.log(timeline)?.0);
+    let runs = runs(bucket.log(timeline)?);
     // The first snapshot after a gap is kept, because no replay crosses a gap.
     let group = |snapshot: &SnapshotName| {
         let run = runs.partition_point(|run| run[0].first.number <= snapshot.segment);
@@ -47,7 +47,7 @@ fn delete_reachable(
     retained: SnapshotName,
     redundant: &[SnapshotName],
 ) -> Result<()> {
-    let first = bucket.verify_snapshot(timeline, retained)?.first;
+    let first = bucket.verify_snapshot(timeline, retained)?.first_segment;
     let mut chain = Chain::new(bucket, timeline, first);
     for snapshot in redundant {
         while chain.expected.number < snapshot.segment {
@@ -68,6 +68,7 @@ fn delete_reachable(
 /// leader that is pruning could each delete the snapshot that the other one keeps.
 pub(super) fn newest_stable(snapshots: &[SnapshotName], now: u64) -> Option<SnapshotName> {
     let newest = *snapshots.last()?;
+    // Thinning spares snapshots that are less than a day old, and the first one of each day.
     if now.saturating_sub(newest.time) < NANOS_PER_DAY / 2 {
         return Some(newest);
     }

@@ -15,6 +15,7 @@ use littleraft::raw::RawStateMachine;
 
 use super::job::{Job, POLL_INTERVAL};
 use super::maintenance::Maintenance;
+use super::segments::SegmentMeta;
 use super::snapshots::Snapshots;
 use super::status::Check;
 use crate::clock::{ClockSample, SampleFilter};
@@ -48,7 +49,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         let (timeline, end) = job.find_timeline()?;
         let end = match end {
             Some(end) => end,
-            None => job.begin(&timeline)?,
+            None => job.start_chain(&timeline)?,
         };
         Self::resume(job, timeline, end, previous)
     }
@@ -69,14 +70,16 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         let clock = SampleFilter::resume(job.bucket.samples(timeline.id)?.pop(), end.clock);
         let newest = job.bucket.snapshots(timeline.id)?.pop();
         let continues = |writer: &Self| {
-            (writer.timeline.id, writer.end.run) == (timeline.id, end.run)
+            (writer.timeline.id, writer.end.first_since_gap) == (timeline.id, end.first_since_gap)
                 && writer.end.name <= end.name
         };
         let previous = previous.take().filter(continues);
         let tasks = previous.map(|writer| (writer.snapshots, writer.maintenance));
         let (mut snapshots, maintenance) = tasks.unwrap_or_default();
+        // A snapshot is usable if no gap follows it, and the chain has reached its time.
         snapshots.newest = newest.filter(|name| {
-            name.segment >= end.run && (name.is_inherited || name.time <= end.until)
+            name.segment >= end.first_since_gap
+                && (name.is_inherited || name.time <= end.complete_until)
         });
         let writer = Self {
             job,
@@ -129,8 +132,9 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
 
     fn is_segment_due(&self, now: u64) -> bool {
         self.job.replica.status().applied > self.end.last.position.index
-            || now.saturating_sub(self.end.until) >= duration_nanos(self.job.idle_interval())
-            || self.job.progress.flush_time() > self.end.until
+            || now.saturating_sub(self.end.complete_until)
+                >= duration_nanos(self.job.idle_interval())
+            || self.job.progress.flush_time() > self.end.complete_until
             || self.snapshots.awaits_chain()
     }
 
@@ -141,12 +145,12 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         // `now`.
         let now = cluster_time(&self.job.replica);
         self.job.barrier()?;
-        self.append_applied(now)
+        self.append_applied(Some(now))
     }
 
-    /// Writes a segment of applied entries. All entries that were acknowledged before `now` must
-    /// already be applied.
-    fn append_applied(&mut self, now: u64) -> Result<bool> {
+    /// Writes a segment of applied entries. All entries that were acknowledged before
+    /// `barrier_time`, if there is one, must already be applied.
+    fn append_applied(&mut self, barrier_time: Option<u64>) -> Result<bool> {
         let job = self.job;
         let applied = job.replica.status().applied;
         let entries = match job.entries(self.end.last.position.index + 1, SEGMENT_BYTES_MAX) {
@@ -155,27 +159,26 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
             }
             entries => entries?,
         };
-        let last = entries.last().map_or(self.end.last, LastEntry::of);
+        let last = entries.last().map_or(self.end.last, LastEntry::from_entry);
         let has_caught_up = last.position.index >= applied;
         if entries.is_empty() && !has_caught_up {
             // The leader's own disk lags behind the disks of its followers, so retry after the
             // usual interval.
             return Ok(true);
         }
-        let until = if has_caught_up {
-            now.max(last.time)
-        } else {
-            last.time
+        let complete_until = match barrier_time {
+            Some(time) if has_caught_up => time.max(last.time),
+            _ => last.time,
         };
-        let end = job.end(
-            &self.timeline,
-            self.end.next(),
-            self.end.run,
-            until.max(self.end.until),
+        let meta = SegmentMeta {
+            name: self.end.next(),
+            first_since_gap: self.end.first_since_gap,
+            complete_until: complete_until.max(self.end.complete_until),
             last,
-            self.clock.latest,
-        )?;
-        self.end = job.create(Segment { end, entries })?;
+            clock: self.clock.latest,
+        };
+        let end = job.build_end(&self.timeline, meta)?;
+        self.end = job.upload_segment(Segment { end, entries })?;
         Ok(has_caught_up)
     }
 
@@ -185,7 +188,7 @@ impl<'a, M: RawStateMachine> Writer<'a, M> {
         let applied = self.job.replica.status().applied;
         while self.end.last.position.index < applied {
             let before = self.end.name;
-            self.append_applied(0)?;
+            self.append_applied(None)?;
             if self.end.name == before {
                 // The next entry is not yet durable on this replica.
                 thread::park_timeout(POLL_INTERVAL);
