@@ -21,7 +21,8 @@ pub fn identity(data_dir: &Path) -> Result<Option<Identity>, RecoverError> {
 /// Returns the replica's own entry in the member file, which outlives the log.
 ///
 /// # Errors
-/// Fails if the member file shows that the volume is not mounted.
+/// Returns [`StartError::NotMounted`] if the member file records that `data_dir` was a mount point,
+/// and it no longer is one. Also fails if the member file cannot be read.
 pub fn former_member(data_dir: &Path) -> Result<Option<Member>, StartError> {
     let file = Repairer::new(data_dir).member_file()?;
     Ok(file.and_then(|file| file.members.member(file.identity.replica).cloned()))

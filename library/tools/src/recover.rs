@@ -206,14 +206,14 @@ pub fn recover_cluster_in(
     let directory = LockedDirectory::read(env, dir)?;
     let own = directory.own_member()?;
     if directory.is_alone() {
-        return directory.confirm(own);
+        return directory.confirm_earlier_recovery(own);
     }
     if directory.survivor.last.index == 0 {
         // The replica has not even received the initial state.
         return Err(RecoverError::NoReplica { dir: dir.into() });
     }
     directory.check_machine(recovery)?;
-    directory.rewrite(own, recovery)
+    directory.recover(own, recovery)
 }
 
 /// A locked data directory and its contents.
@@ -304,7 +304,7 @@ impl LockedDirectory {
     }
 
     /// Accepts a repeated recovery, and rejects the only voter of any other cluster.
-    fn confirm(self, member: Member) -> Result<Recovered, RecoverError> {
+    fn confirm_earlier_recovery(self, member: Member) -> Result<Recovered, RecoverError> {
         let survivor = self.survivor;
         let dir = self.dir;
         if survivor.membership.settings_hash != recovered_hash(survivor.cluster) {
@@ -348,10 +348,12 @@ impl LockedDirectory {
         }
     }
 
-    fn rewrite(self, own: Member, recovery: &Recovery) -> Result<Recovered, RecoverError> {
+    /// Makes `own` the only member of a new cluster, with one append to the log.
+    fn recover(self, own: Member, recovery: &Recovery) -> Result<Recovered, RecoverError> {
         // The id is random so that two survivors that are both recovered by mistake do not form a
         // single cluster.
         let candidate = recovery.cluster_id.unwrap_or(self.env.random).max(1);
+        // The new id must differ from the old one, so an equal id is inverted.
         let is_new = candidate != self.survivor.cluster;
         let cluster = if is_new { candidate } else { !candidate };
         let membership = Membership {

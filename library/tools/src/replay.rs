@@ -32,7 +32,7 @@ impl<M: RawStateMachine> Replay<M> {
             Some(stager) => machine.restore(&mut Cursor::new(stager.stage(position, state)?)),
             None => machine.restore(state),
         })?;
-        Self::at(machine, position, sessions)
+        Self::from_parts(machine, position, sessions)
     }
 
     /// Turns the state into the initial state of a cluster that was
@@ -45,7 +45,7 @@ impl<M: RawStateMachine> Replay<M> {
     pub fn into_restored(self) -> io::Result<Self> {
         let sessions = restored_sessions(self.time());
         let position = self.restored_position();
-        Self::at(self.state.machine, position, sessions)
+        Self::from_parts(self.state.machine, position, sessions)
     }
 
     /// Returns the position after which the log of a restored cluster starts.
@@ -53,7 +53,7 @@ impl<M: RawStateMachine> Replay<M> {
         restored_position(self.position())
     }
 
-    fn at(machine: M, position: LogId, sessions: Sessions) -> io::Result<Self> {
+    fn from_parts(machine: M, position: LogId, sessions: Sessions) -> io::Result<Self> {
         let at = SnapshotMeta {
             position,
             ..SnapshotMeta::default()

@@ -90,7 +90,7 @@ impl<'a> Staging<'a> {
             // Declared first, so that the lock is held until a failed restore has been removed.
             let mut lock = None;
             let created = WorkDir::create(|| self.claim(&mut lock))?;
-            let partial = WorkDir::create(|| self.begin()).map_err(failed)?;
+            let partial = WorkDir::create(|| self.reset_partial()).map_err(failed)?;
             let value = fill(&self.target())?;
             partial.keep();
             created.keep();
@@ -134,7 +134,7 @@ impl<'a> Staging<'a> {
     }
 
     /// Discards an uncommitted restore, and returns the empty directory for the new one.
-    fn begin(&self) -> io::Result<PathBuf> {
+    fn reset_partial(&self) -> io::Result<PathBuf> {
         RealDisk.remove_dir(&self.root)?;
         RealDisk.create_dir(&self.partial)?;
         Ok(self.partial.clone())

@@ -34,7 +34,7 @@ fn restore(archive: &Archive, target: RecoveryTarget<List>) -> (Member, TempDir)
 }
 
 /// Stops a member, and waits until it can no longer write and its last segment is in the past.
-fn end(member: Member, archive: &Archive) {
+fn stop_and_wait(member: Member, archive: &Archive) {
     member.stop();
     let last = spans(archive).concat().pop().unwrap();
     until("the end", || last.time_range.end().elapsed().is_ok());
@@ -46,7 +46,7 @@ fn cluster_restarted_with_empty_disks_is_not_chosen_silently() {
     let old = Member::alone(&archive);
     let before = old.write_and_flush("data");
     let data = old.list();
-    end(old, &archive);
+    stop_and_wait(old, &archive);
     let after = Member::alone(&archive).write_and_flush("almost empty");
 
     let both = ids(&archive);
@@ -62,7 +62,7 @@ fn restored_timeline_supersedes_origin_without_later_writes() {
     let (_, archive) = new_archive();
     let old = Member::alone(&archive);
     old.write_and_flush("old");
-    end(old, &archive);
+    stop_and_wait(old, &archive);
     let (new, _dir) = restore(&archive, RecoveryTarget::Newest);
     new.write_and_flush("new");
     assert_eq!(
@@ -77,7 +77,7 @@ fn origin_with_later_writes_is_not_superseded() {
     let old = Member::alone(&archive);
     let early = old.write_and_flush("early");
     old.write_and_flush("late");
-    end(old, &archive);
+    stop_and_wait(old, &archive);
     let (new, _dir) = restore(&archive, RecoveryTarget::At(early));
     let time = new.write_and_flush("new");
     assert_eq!(choices(&archive, RecoveryTarget::Newest), ids(&archive));
@@ -140,7 +140,7 @@ fn copy_does_not_supersede_origin_that_may_be_idle() {
     let (_, mut archive) = new_archive();
     let original = Member::start(alone().disk(MemoryDisk::new()), &archive, LAZY).flushed();
     original.write_and_flush("data");
-    end(original, &archive);
+    stop_and_wait(original, &archive);
     let (copy, _dir) = restore(&archive, RecoveryTarget::Newest);
     let time = copy.write_and_flush("experiment");
     assert_eq!(choices(&archive, RecoveryTarget::Newest), ids(&archive));

@@ -54,7 +54,7 @@ impl Host {
 }
 
 /// Returns an archive and its first cluster.
-fn first(settings: Settings) -> (Arc<FaultyStore>, Archive, Host) {
+fn first_cluster(settings: Settings) -> (Arc<FaultyStore>, Archive, Host) {
     let (store, archive) = new_archive();
     let host = Host::start(&store, settings, Fault::None);
     host.member.write_and_flush("first");
@@ -67,7 +67,7 @@ fn commands(list: List) -> Vec<Bytes> {
 
 #[test]
 fn writes_before_the_first_snapshot_are_restorable() {
-    let (store, archive, mut host) = first(QUICK);
+    let (store, archive, mut host) = first_cluster(QUICK);
     let mut states = Vec::new();
     for command in ["second", "third"] {
         host.kill();
@@ -90,7 +90,7 @@ fn writes_before_the_first_snapshot_are_restorable() {
 fn repeated_failures_of_snapshots_and_deletions_are_reported() {
     for fault in [Fault::PartsRejected, Fault::DeletionsRejected] {
         let retention = SHORT.snapshot_interval;
-        let (_, _, host) = first(Settings { retention, ..SHORT });
+        let (_, _, host) = first_cluster(Settings { retention, ..SHORT });
         let is_failing = || {
             host.member.write("more");
             host.member.archiver.status().maintenance_error.is_some()
@@ -111,13 +111,15 @@ fn random_losses_keep_archived_writes() {
     std::thread::scope(|scope| {
         for seed in first.parse::<u64>().unwrap()..end.parse().unwrap() {
             let thread = std::thread::Builder::new().name(format!("seed {seed}"));
-            thread.spawn_scoped(scope, move || run(seed)).unwrap();
+            thread
+                .spawn_scoped(scope, move || run_random_losses(seed))
+                .unwrap();
         }
     });
 }
 
-fn run(seed: u64) {
-    let (store, archive, mut host) = first(SHORT);
+fn run_random_losses(seed: u64) {
+    let (store, archive, mut host) = first_cluster(SHORT);
     let oldest = host.member.write_and_flush("oldest");
     let mut archived = Vec::new();
     let mut latest = host.member.list();
