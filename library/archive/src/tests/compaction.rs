@@ -41,7 +41,7 @@ fn simulated_day_is_compacted_despite_crashes() {
     assert!(crashes >= 24 && objects < 1_500);
     assert_eq!(day.objects("/log/2").len() as u64, 5 * MINUTE / interval);
     for _ in 0..20 {
-        day.assert_restores(START + fastrand::u64(..DAY));
+        day.assert_restores(START + random.u64(..DAY));
     }
     day.archive.verify().unwrap();
 }
@@ -185,7 +185,7 @@ fn snapshot_is_not_thinned_if_its_replacement_is_corrupt() {
 fn nothing_is_pruned_in_favor_of_a_corrupt_snapshot() {
     let log = simulate(HOUR, 4 * HOUR);
     log.corrupt(&log.objects("/parts/")[2]);
-    assert!(log.prune(HOUR).is_err());
+    assert!(matches!(log.prune(HOUR), Err(ArchiveError::Corrupt { .. })));
     log.assert_restores(START + 150 * MINUTE);
 }
 

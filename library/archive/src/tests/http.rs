@@ -121,7 +121,7 @@ fn first_request_is_not_retried() {
         0 => send_head(connection, 400, 0),
         _ => send_object(connection),
     }));
-    assert_fails(bucket.get("name"), "");
+    assert_fails(bucket.get("name"), "400");
 }
 
 #[test]

@@ -60,7 +60,8 @@ fn unread_object_is_not_suggested_for_removal() {
         .contents()
         .expect_err("listing should fail")
         .to_string();
-    assert!(!error.contains("remove"), "{error}");
+    assert!(error.ends_with("is missing"), "{error}");
+    assert!(!error.contains("move"), "{error}");
 }
 
 #[test]
