@@ -9,10 +9,10 @@ use std::collections::VecDeque;
 use arbitrary::Arbitrary;
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use littleraft_core::message::Body;
+use littleraft_core::message::{Body, Content, InstallSnapshot};
 use littleraft_core::{
-    Change, Codec, Config, Identity, Input, Member, Membership, Message, Now, Outputs, Proposal,
-    Raft, ReplicaId, Restored, SnapshotMeta,
+    Change, Codec, Config, Identity, Input, LogId, Member, Membership, Message, Now, Outputs,
+    Proposal, Raft, ReplicaId, Restored, SnapshotMeta,
 };
 use littleraft_fuzz::{Corruption, Decoded};
 
@@ -28,6 +28,8 @@ enum Event {
     Delay,
     Corrupt(Corruption),
     ReplaceBody(Decoded<Body>),
+    // The core does not send snapshots itself.
+    ReplaceWithSnapshot { index: u8, term: u8 },
     Elapse { replica: u8, ticks: u8 },
     Request { replica: u8, request: Request },
 }
@@ -37,6 +39,7 @@ enum Request {
     Command(u8),
     Propose(u8, Decoded<Proposal>),
     Change(u8, Decoded<Change>),
+    Compact(u8),
     Read(u8),
     Query(u8),
     TransferLeadership(Option<u8>),
@@ -74,12 +77,10 @@ impl Cluster {
                     corrupt(message, &corruption);
                 }
             }
-            Event::ReplaceBody(Decoded(body)) => {
-                if let Some(message) = self.in_flight.front_mut()
-                    && let Some(body) = body
-                {
-                    message.body = body;
-                }
+            Event::ReplaceBody(Decoded(None)) => {}
+            Event::ReplaceBody(Decoded(Some(body))) => self.replace_body(body),
+            Event::ReplaceWithSnapshot { index, term } => {
+                self.replace_body(snapshot(LogId::new(index.into(), term.into())));
             }
             Event::Elapse { replica, ticks } => {
                 self.now.monotonic += u64::from(ticks) * TICK_NANOS;
@@ -94,13 +95,19 @@ impl Cluster {
         }
     }
 
+    fn replace_body(&mut self, body: Body) {
+        if let Some(message) = self.in_flight.front_mut() {
+            message.body = body;
+        }
+    }
+
     fn deliver(&mut self) {
         if let Some(message) = self.in_flight.pop_front() {
             self.step(message.to.replica.0, Input::Message(message));
         }
     }
 
-    /// Passes `input` to a replica, whose `id` wraps around, and completes its storage work at once.
+    /// Passes `input` to a replica, whose `id` wraps around, and completes its storage work.
     fn step(&mut self, id: u64, input: Input) {
         let raft = &mut self.replicas[(id.wrapping_sub(1) % REPLICAS) as usize];
         let mut inputs = vec![input];
@@ -126,6 +133,7 @@ impl Request {
             Self::Command(number) => propose(number, Proposal::command(0, Bytes::new())),
             Self::Propose(number, proposal) => propose(number, proposal.0?),
             Self::Change(number, change) => propose(number, Proposal::changes(&vec![change.0?])),
+            Self::Compact(index) => Input::Compact(index.into()),
             Self::Read(ticket) => Input::Read(ticket.into()),
             Self::Query(number) => Input::Query(number.into(), Bytes::new()),
             Self::TransferLeadership(target) => {
@@ -136,24 +144,41 @@ impl Request {
 }
 
 fn new_replica(id: u64) -> Raft {
-    let members = (1..=REPLICAS).map(|id| Member {
-        directory_id: Some(id),
-        ..Member::voter(id, "")
-    });
     let identity = Identity {
         cluster: 9,
         replica: ReplicaId(id),
         directory_id: id,
     };
     let restored = Restored {
-        base: SnapshotMeta {
-            membership: Membership::initial(members),
-            ..SnapshotMeta::default()
-        },
+        base: snapshot_meta(LogId::default()),
         ..Restored::default()
     };
     let raft = Raft::new(Config::new(&identity, id), restored, Now::default());
     raft.expect("config should be valid")
+}
+
+fn snapshot_meta(position: LogId) -> SnapshotMeta {
+    let members = (1..=REPLICAS).map(|id| Member {
+        directory_id: Some(id),
+        ..Member::voter(id, "")
+    });
+    SnapshotMeta {
+        position,
+        membership: Membership::initial(members),
+        terms: Vec::new(),
+    }
+}
+
+/// Returns the only chunk of an empty snapshot.
+fn snapshot(position: LogId) -> Body {
+    Body::InstallSnapshot(Box::new(InstallSnapshot {
+        rpc_id: 0,
+        base: snapshot_meta(position),
+        content: Content::Streamed(0),
+        offset: 0,
+        data: Bytes::new(),
+        done: true,
+    }))
 }
 
 /// Edits the encoding of `message`. An edit that makes it undecodable has no effect.
