@@ -256,6 +256,12 @@ pub(crate) fn append_to(
     result
 }
 
+/// Returns whether `error` proves that a file does not exist. After any other error, it may.
+pub(crate) fn is_absent(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidFilename, NotADirectory, NotFound};
+    matches!(error.kind(), NotFound | NotADirectory | InvalidFilename)
+}
+
 pub(crate) fn open_failed(error: WalError) -> StorageError {
     match error {
         WalError::Corrupt(_) => StorageError::Corrupt(error.to_string().into()),
