@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::fmt;
 use std::future::{Future, poll_fn};
-use std::panic::{AssertUnwindSafe, RefUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -32,7 +32,11 @@ pub struct Pending<T, E> {
 }
 
 /// The resources of a request that are released as soon as its [`Pending`] is dropped.
-pub(crate) type Owned = Arc<dyn Send + Sync + RefUnwindSafe>;
+pub(crate) type Owned = Arc<dyn Send + Sync>;
+
+// A panic cannot leave the slot half updated, although its lock is not poisoned.
+impl<T, E> UnwindSafe for Pending<T, E> {}
+impl<T, E> RefUnwindSafe for Pending<T, E> {}
 
 impl<T, E> Pending<T, E> {
     /// Blocks the current thread until the operation completes. In async code, use `.await`.

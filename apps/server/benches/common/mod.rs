@@ -50,7 +50,7 @@ pub fn compare<R>(
         let ratio = Spread::of_ratios(&values(&results[0].1), &values(rounds));
         let what = format!("{what}: little-raft / {name}");
         match target.filter(|_| *name == "etcd") {
-            Some(target) => report.bar(&what, "times", ratio, target),
+            Some(target) => report.check(&what, "times", ratio, target),
             None => report.figure(&what, "times", ratio),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::io::{self, Read};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use littleraft::error::{ProposeError, ReadError, StopReason};
@@ -13,7 +13,6 @@ use littleraft::raw::{
 use littleraft::request::ProposeOptions;
 use littleraft::{Builder, Context, Replica, StateMachine};
 use littleraft_core::{Codec, SnapshotMeta};
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::common::hosts::Hosts;
@@ -40,7 +39,7 @@ impl StateMachine for App {
     type Response = u64;
 
     fn apply(&mut self, command: Command, context: &Context) -> u64 {
-        let mut total = self.total.lock();
+        let mut total = self.total.lock().unwrap();
         match command {
             Command::Add(amount) => *total += amount,
             Command::AddAll(amounts) => *total += amounts.values().sum::<u64>(),
@@ -82,11 +81,11 @@ fn start(hosts: &Hosts) -> Replica<App> {
 fn snapshot_excludes_later_changes_of_shared_data() {
     let mut app = App::default();
     let mut snapshot = raw::RawStateMachine::snapshot(&app).unwrap();
-    *app.total.lock() += 1;
+    *app.total.lock().unwrap() += 1;
     let mut bytes = Vec::new();
     snapshot.write_to(&mut bytes).unwrap();
     raw::RawStateMachine::restore(&mut app, &mut &bytes[..]).unwrap();
-    assert_eq!(*app.total.lock(), 0);
+    assert_eq!(*app.total.lock().unwrap(), 0);
 }
 
 #[test]

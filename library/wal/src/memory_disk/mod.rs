@@ -6,6 +6,7 @@ mod tests;
 mod tree;
 
 use std::io::{self, ErrorKind};
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -28,6 +29,10 @@ pub struct MemoryDisk {
 }
 
 littleraft_core::impl_debug!(MemoryDisk);
+
+// Like a real disk, it can be used after a panic, although its locks are not poisoned.
+impl UnwindSafe for MemoryDisk {}
+impl RefUnwindSafe for MemoryDisk {}
 
 impl MemoryDisk {
     /// Creates a file system that contains only the root directory.
