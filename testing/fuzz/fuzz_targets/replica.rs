@@ -31,6 +31,7 @@ enum Event {
     // The core does not send snapshots itself.
     ReplaceWithSnapshot { index: u8, term: u8 },
     Elapse { replica: u8, ticks: u8 },
+    SetWallClock(u64),
     Request { replica: u8, request: Request },
 }
 
@@ -83,10 +84,12 @@ impl Cluster {
                 self.replace_body(snapshot(LogId::new(index.into(), term.into())));
             }
             Event::Elapse { replica, ticks } => {
-                self.now.monotonic += u64::from(ticks) * TICK_NANOS;
-                self.now.wall = self.now.monotonic;
+                let nanos = u64::from(ticks) * TICK_NANOS;
+                self.now.monotonic += nanos;
+                self.now.wall = self.now.wall.saturating_add(nanos);
                 self.step(replica.into(), Input::Wake);
             }
+            Event::SetWallClock(nanos) => self.now.wall = nanos,
             Event::Request { replica, request } => {
                 if let Some(input) = request.into_input() {
                     self.step(replica.into(), input);

@@ -12,7 +12,7 @@ use littleraft_server_fuzz::{
 };
 
 const MAX_AMPLIFICATION: usize = 64;
-/// The size of the magic number, the two revisions and the history checksum.
+/// The size of the magic number, the two revisions and the digest.
 const HEADER_BYTES: usize = 8 + 8 + 8 + 4;
 const LENGTH_BYTES: usize = 4;
 const REVISION_BYTES: usize = 12;
