@@ -50,11 +50,15 @@ def run(query, files):
 
 def connections(ports, watch="chunks"):
     """Yields connections to the replicas in round-robin order."""
-    for port in itertools.cycle(ports):
-        try:
-            yield greenstalk.Client(("127.0.0.1", port), use="results", watch=watch)
-        except (OSError, greenstalk.Error):
-            time.sleep(0.1)
+    replicas = itertools.cycle(ports)
+
+    def connect():
+        with contextlib.suppress(greenstalk.Error):
+            return greenstalk.Client(("127.0.0.1", next(replicas)), use="results", watch=watch)
+        return None
+
+    while True:
+        yield until(connect, TIMEOUT)
 
 
 def work(ports):
@@ -164,11 +168,13 @@ def collect(progress):
         if cluster.kills < min(LEADER_KILLS, len(progress.results) // RESULTS_PER_LEADER_KILL):
             kill_leader(cluster)
         try:
-            job = client.reserve()
+            job = client.reserve(timeout=TIMEOUT)
             chunk, rows = json.loads(job.body)
             progress.repeated += chunk in progress.results
             progress.results[chunk] = rows
             client.delete(job)
+        except greenstalk.TimedOutError as error:
+            raise AssertionError("a result is missing") from error
         except (OSError, greenstalk.Error):
             client = next(clients)
 
