@@ -117,10 +117,11 @@ fn permanent_failure_is_not_retried() {
 
 #[test]
 fn first_request_is_not_retried() {
-    let bucket = bucket(serve(|number, connection| match number {
+    let mut bucket = bucket(serve(|number, connection| match number {
         0 => send_head(connection, 400, 0),
         _ => send_object(connection),
     }));
+    bucket.timeouts.response = TIMEOUT;
     assert_fails(bucket.get("name"), "400");
 }
 
