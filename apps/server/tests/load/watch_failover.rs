@@ -140,7 +140,7 @@ async fn written(cluster: &mut TestCluster) -> ReceivedEvents {
 /// the final write.
 async fn assert_complete(received: &ReceivedEvents, cluster: &mut TestCluster) {
     let written = written(cluster).await;
-    let revisions = 0..next(received);
+    let revisions = 0..next_revision(received);
     let wrong = revisions.filter(|revision| received.get(revision) != written.get(revision));
     let wrong: Vec<_> = wrong
         .map(|revision| (revision, received.get(&revision), written.get(&revision)))
