@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use littleraft_wal::Disk;
 
-use super::is_absent;
+use super::read_if_present;
 use crate::error::{StartError, StopReason};
 
 /// A file in the data directory, which records a member of the cluster that this one duplicates.
@@ -52,17 +52,8 @@ impl StopMarker {
     /// Returns the number in a marker file, which is only used in messages, and the file's path.
     fn read_marker(&self, name: &str) -> Result<Option<(u64, PathBuf)>, StartError> {
         let path = self.dir.join(name);
-        match self.disk.read_file(&path, 20) {
-            Ok(text) => {
-                let number = String::from_utf8_lossy(&text).parse().unwrap_or(0);
-                Ok(Some((number, path)))
-            }
-            Err(error) if is_absent(&error) => Ok(None),
-            Err(error) => {
-                let context = format!("cannot read {}", path.display());
-                Err(StartError::io(context, error))
-            }
-        }
+        let text = read_if_present(&*self.disk, &path, 20)?;
+        Ok(text.map(|text| (String::from_utf8_lossy(&text).parse().unwrap_or(0), path)))
     }
 
     fn write_marker(&self, name: &str, number: u64) -> io::Result<()> {
