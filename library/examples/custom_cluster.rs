@@ -1,9 +1,8 @@
-//! A custom `Cluster` that sends messages as UDP datagrams, and drops every tenth on purpose.
+//! A custom `Cluster` that sends messages as UDP datagrams, and drops 10% of them on purpose.
 mod common;
 
 use std::net::UdpSocket;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use std::{error, io, thread};
 
@@ -14,7 +13,6 @@ use littleraft::transport::{Cluster, Codec, Inbox, Message};
 
 struct Udp {
     socket: Arc<UdpSocket>,
-    sent: AtomicU64,
 }
 
 impl Cluster for Udp {
@@ -37,7 +35,7 @@ impl Cluster for Udp {
     }
 
     fn send(&self, address: &str, message: Box<Message>) {
-        let is_dropped = self.sent.fetch_add(1, Ordering::Relaxed) % 10 == 9;
+        let is_dropped = fastrand::u8(..10) == 0;
         if !is_dropped {
             // A failed send is just another lost message, which the library retransmits.
             let _ = self.socket.send_to(&message.to_bytes(), address);
@@ -60,7 +58,6 @@ fn main() -> Result<(), Box<dyn error::Error>> {
     for (id, socket) in (1..).zip(sockets) {
         let udp = Udp {
             socket: socket.into(),
-            sent: AtomicU64::new(0),
         };
         let replica = Replica::builder(id)
             .members(members.clone())
