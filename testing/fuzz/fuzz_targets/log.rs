@@ -171,9 +171,12 @@ fn forge_segment(segment: &mut [u8]) {
     forge_record(segment);
     let mut offset = HEADER_BYTES;
     let mut previous = None;
+    let mut first_number = None;
     while let Some(batch) = segment.get_mut(offset..)
         && let Some((identity, number, (next, chain), length, _)) =
             read_record::<BatchHeader>(batch)
+        // A recycled file may continue with stale batches of another segment.
+        && number == *first_number.get_or_insert(number)
         && let Some(body) = batch.get(HEADER_BYTES..HEADER_BYTES + length as usize)
     {
         let chain = previous.unwrap_or(chain);
