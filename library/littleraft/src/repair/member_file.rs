@@ -12,7 +12,6 @@ use minicbor::{Decode, Encode};
 
 use super::Repairer;
 use crate::error::StartError;
-use crate::storage::read_if_present;
 
 /// The first line of the file, for operators. It is followed by a checksum of the rest.
 const HEADER: &[u8] =
@@ -124,13 +123,14 @@ impl Repairer {
     fn read_either_copy(&self) -> Result<Option<MemberFile>, StartError> {
         let mut outcome = Ok(None);
         for path in [self.inner_path()].into_iter().chain(self.outer_path()) {
-            match read_if_present(&*self.disk, &path, BYTES_MAX) {
-                Ok(bytes) => {
-                    if let Some(file) = bytes.as_deref().and_then(MemberFile::parse) {
-                        return Ok(Some(file));
-                    }
+            let bytes = self.disk.read_file(&path, BYTES_MAX);
+            match bytes.map(|bytes| MemberFile::parse(&bytes)) {
+                Ok(Some(file)) => return Ok(Some(file)),
+                Err(source) if self.exists(&path) => {
+                    let context = format!("cannot read the member file {}", path.display());
+                    outcome = Err(StartError::io(context, source));
                 }
-                Err(error) => outcome = Err(error),
+                _ => {}
             }
         }
         outcome

@@ -256,28 +256,6 @@ pub(crate) fn append_to(
     result
 }
 
-/// Reads up to `limit` bytes of a file that may block a start. Returns `None` only if the file is
-/// known not to exist.
-pub(crate) fn read_if_present(
-    disk: &dyn Disk,
-    path: &Path,
-    limit: usize,
-) -> Result<Option<Vec<u8>>, StartError> {
-    use io::ErrorKind::{InvalidFilename, NotADirectory, NotFound, PermissionDenied};
-
-    let error = match disk.read_file(path, limit) {
-        Ok(bytes) => return Ok(Some(bytes)),
-        Err(error) => error,
-    };
-    let hint = match error.kind() {
-        NotFound | NotADirectory | InvalidFilename => return Ok(None),
-        PermissionDenied => "check its owner and permissions, and those of its directory",
-        _ => "check the disk",
-    };
-    let context = format!("cannot read {} ({hint})", path.display());
-    Err(StartError::io(context, error))
-}
-
 pub(crate) fn open_failed(error: WalError) -> StorageError {
     match error {
         WalError::Corrupt(_) => StorageError::Corrupt(error.to_string().into()),

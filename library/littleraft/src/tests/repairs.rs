@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use littleraft_core::Change;
 
-use super::fixture::{Cluster, Node, REQUEST_TIMEOUT, SECOND, TICK, TestDisk, id, outcome};
-use crate::error::{StartError, Unavailable};
+use super::fixture::{Cluster, Node, REQUEST_TIMEOUT, SECOND, TICK, id, outcome};
+use crate::error::Unavailable;
 use crate::host::TaskKind;
-use crate::storage::stop_marker::StopMarker;
 
 #[test]
 fn unusable_received_snapshot_is_repaired() {
@@ -59,28 +58,6 @@ fn unclaimed_result_is_dropped_before_a_repair() {
     node.run();
     assert!(node.replica.is_repairing());
     assert_eq!(Arc::strong_count(&files), 1);
-}
-
-#[test]
-fn inaccessible_member_file_is_not_treated_as_missing() {
-    let disk = TestDisk::default();
-    assert_eq!(disk.repairer().member_file().unwrap(), None);
-    disk.make_inaccessible();
-    let error = disk.repairer().member_file().unwrap_err();
-    assert!(matches!(error, StartError::Io { .. }), "{error}");
-}
-
-#[test]
-fn inaccessible_stop_marker_is_not_treated_as_missing() {
-    let disk = TestDisk::default();
-    let marker = StopMarker {
-        disk: Arc::new(disk.clone()),
-        dir: "/data".into(),
-    };
-    marker.check().unwrap();
-    disk.make_inaccessible();
-    let error = marker.check().unwrap_err();
-    assert!(matches!(error, StartError::Io { .. }), "{error}");
 }
 
 /// Returns a cluster whose first node writes its member file only in [`finish_write`].

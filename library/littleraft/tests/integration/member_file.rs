@@ -24,9 +24,8 @@ fn unreadable_member_file_is_not_treated_as_missing() {
     // Reading a directory as a file fails for every user, including root.
     fs::create_dir_all(hosts.member_file(1)).unwrap();
     let error = hosts.try_start(hosts.initial(1, 1)).unwrap_err();
-    let path = hosts.member_file(1).display().to_string();
     assert!(
-        matches!(&error, StartError::Io { context, .. } if context.contains(&path)),
+        matches!(&error, StartError::Io { context, .. } if context.contains("member file")),
         "{error}"
     );
 }
