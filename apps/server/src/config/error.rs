@@ -187,6 +187,14 @@ pub enum ConfigError {
         /// The suggested alternative.
         instead: &'static str,
     },
+    /// The member file cannot be read. Unlike the other errors, this one may be transient.
+    #[error("{reason}; {hint}")]
+    MemberFile {
+        /// The I/O error, with the path.
+        reason: String,
+        /// The suggested fix.
+        hint: &'static str,
+    },
     /// The volume of the data directory is missing.
     #[error("{0}")]
     NoVolume(String),

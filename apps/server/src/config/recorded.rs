@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use littleraft::error::StartError;
 use littleraft::membership::{Member, ReplicaId};
 use littleraft_tools::inspect;
 use littleraft_tools::recover::inspect_cluster;
@@ -10,6 +11,7 @@ use littleraft_wal::{OfflineWal, Options, RealDisk};
 
 use super::initial_members::DEFAULT_PEER_URL;
 use super::{ConfigError, ServeArgs, authority, is_same_endpoint, replica_id};
+use crate::data_dir::remedy;
 
 /// A member whose identity does not come from the `--initial-*` flags.
 pub(super) struct Recorded {
@@ -22,7 +24,13 @@ pub(super) struct Recorded {
 /// unreadable log is reported later, when it is opened.
 pub(super) fn find(args: &ServeArgs, data_dir: &Path) -> Result<Option<Recorded>, ConfigError> {
     let former = args.healing.former_member(data_dir);
-    let former = former.map_err(|error| ConfigError::NoVolume(error.to_string()))?;
+    let former = former.map_err(|error| match &error {
+        StartError::Io { source, .. } => ConfigError::MemberFile {
+            reason: error.to_string(),
+            hint: remedy(source),
+        },
+        _ => ConfigError::NoVolume(error.to_string()),
+    })?;
     let flag = &args.member.initial_advertise_peer_urls;
     let (id, listed) = match inspect::identity(data_dir).ok().flatten() {
         Some(identity) if identity.cluster != 0 => {

@@ -109,6 +109,7 @@ impl ServeError {
     /// and 1 otherwise. Our systemd unit restarts the server only after exit code 1.
     pub fn exit_code(&self) -> ExitCode {
         match self {
+            Self::Config(ConfigError::MemberFile { .. }) => ExitCode::from(1),
             Self::Config(_) | Self::Tls(_) | Self::Jwt(_) => ExitCode::from(2),
             Self::Store(StoreError::Corrupt { .. })
             | Self::Stopped(

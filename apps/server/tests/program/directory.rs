@@ -112,6 +112,7 @@ fn permission_error_includes_path_and_hint() {
     let paths = [
         (data.join("state/store.redb"), 0o400, &data),
         (data.join("lock"), 0o400, &data),
+        (data.join("members"), 0o000, &data),
         (data.clone(), 0o500, &data),
         (data.clone(), 0o000, &data),
         (closed.clone(), 0o500, &closed.join("new")),

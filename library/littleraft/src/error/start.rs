@@ -88,7 +88,8 @@ pub enum StartError {
         /// The member file next to it.
         member_file: PathBuf,
     },
-    /// The transport or a thread cannot be started, or the member file cannot be read.
+    /// The transport or a thread cannot be started, or a file that may block the start, such as the
+    /// member file, cannot be read.
     #[error("{context}: {source}")]
     Io {
         /// What has failed, such as "cannot spawn a thread".

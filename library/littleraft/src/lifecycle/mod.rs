@@ -24,8 +24,8 @@ use crate::node::{Env, MemberData, run_member};
 use crate::repair::{MemberFile, MemberFileWriter, Repairer};
 use crate::replicated::Replicated;
 use crate::state_machine::raw::{Kind, RawStateMachine};
-use crate::storage::Storage;
 use crate::storage::reconcile::{newest_membership, reconcile};
+use crate::storage::{Storage, is_present};
 
 /// Creates or opens a state machine.
 pub(crate) type Factory<M> = Box<dyn FnMut() -> Result<M, StartError> + Send>;
@@ -191,13 +191,13 @@ impl<M: RawStateMachine> Lifecycle<M> {
     /// Fails while the `restore` command has its staging directory, because the replica would
     /// otherwise start empty, or with some of its files.
     fn check_no_restore(&self) -> Result<(), StartError> {
-        match self.disk.device(&self.dir.join("restoring")) {
-            None => Ok(()),
-            Some(_) => Err(StartError::Config(format!(
+        if is_present(&*self.disk, &self.dir.join("restoring"))? {
+            return Err(StartError::Config(format!(
                 "the restore into {} is incomplete; if it is no longer running, repeat it",
                 self.dir.display()
-            ))),
+            )));
         }
+        Ok(())
     }
 
     /// Fails if a stop was requested. During a repair, the error names the corruption.

@@ -12,6 +12,7 @@ use minicbor::{Decode, Encode};
 
 use super::Repairer;
 use crate::error::StartError;
+use crate::storage::is_present;
 
 /// The first line of the file, for operators. It is followed by a checksum of the rest.
 const HEADER: &[u8] =
@@ -126,7 +127,7 @@ impl Repairer {
             let bytes = self.disk.read_file(&path, BYTES_MAX);
             match bytes.map(|bytes| MemberFile::parse(&bytes)) {
                 Ok(Some(file)) => return Ok(Some(file)),
-                Err(source) if self.exists(&path) => {
+                Err(source) if is_present(&*self.disk, &path).unwrap_or(true) => {
                     let context = format!("cannot read the member file {}", path.display());
                     outcome = Err(StartError::io(context, source));
                 }

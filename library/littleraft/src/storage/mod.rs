@@ -256,6 +256,29 @@ pub(crate) fn append_to(
     result
 }
 
+/// Returns whether a file exists. Unlike [`Disk::device`], it fails after an I/O error.
+///
+/// A directory that this user cannot search counts as empty. If it is the data directory, opening
+/// the log fails later, with a better message.
+pub(crate) fn is_present(disk: &dyn Disk, path: &Path) -> Result<bool, StartError> {
+    use io::ErrorKind::{InvalidFilename, NotADirectory, NotFound, PermissionDenied};
+
+    if disk.device(path).is_some() {
+        return Ok(true);
+    }
+    // `device` hides its error, so repeat the lookup.
+    let Err(error) = disk.read_file(path, 0) else {
+        return Ok(true);
+    };
+    match error.kind() {
+        NotFound | NotADirectory | InvalidFilename | PermissionDenied => Ok(false),
+        _ => {
+            let context = format!("cannot access {}", path.display());
+            Err(StartError::io(context, error))
+        }
+    }
+}
+
 pub(crate) fn open_failed(error: WalError) -> StorageError {
     match error {
         WalError::Corrupt(_) => StorageError::Corrupt(error.to_string().into()),

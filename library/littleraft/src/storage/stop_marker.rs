@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use littleraft_wal::Disk;
 
+use super::is_present;
 use crate::error::{StartError, StopReason};
 
 /// A file in the data directory, which records a member of the cluster that this one duplicates.
@@ -35,13 +36,13 @@ impl StopMarker {
         }
     }
 
-    /// Fails if an earlier run has written the file.
+    /// Fails if an earlier run has written the file, or may have.
     pub(crate) fn check(&self) -> Result<(), StartError> {
-        if let Some((index, marker)) = self.read_marker(DIVERGED) {
+        if let Some((index, marker)) = self.read_marker(DIVERGED)? {
             let reason = StopReason::Diverged { index };
             return Err(StartError::Blocked { reason, marker });
         }
-        if let Some((peer, marker)) = self.read_marker(DUPLICATE) {
+        if let Some((peer, marker)) = self.read_marker(DUPLICATE)? {
             let reason = StopReason::ClusterConflict { peer: peer.into() };
             return Err(StartError::Blocked { reason, marker });
         }
@@ -49,11 +50,14 @@ impl StopMarker {
     }
 
     /// Returns the number in a marker file, which is only used in messages, and the file's path.
-    fn read_marker(&self, name: &str) -> Option<(u64, PathBuf)> {
+    fn read_marker(&self, name: &str) -> Result<Option<(u64, PathBuf)>, StartError> {
         let path = self.dir.join(name);
-        self.disk.device(&path)?;
+        if !is_present(&*self.disk, &path)? {
+            return Ok(None);
+        }
         let text = self.disk.read_file(&path, 20).unwrap_or_default();
-        Some((String::from_utf8_lossy(&text).parse().unwrap_or(0), path))
+        let number = String::from_utf8_lossy(&text).parse().unwrap_or(0);
+        Ok(Some((number, path)))
     }
 
     fn write_marker(&self, name: &str, number: u64) -> io::Result<()> {

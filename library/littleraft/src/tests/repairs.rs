@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use littleraft_core::Change;
 
-use super::fixture::{Cluster, Node, REQUEST_TIMEOUT, SECOND, TICK, id, outcome};
-use crate::error::Unavailable;
+use super::fixture::{Cluster, Node, REQUEST_TIMEOUT, SECOND, TICK, TestDisk, id, outcome};
+use crate::error::{StartError, Unavailable};
 use crate::host::TaskKind;
+use crate::storage::stop_marker::StopMarker;
 
 #[test]
 fn unusable_received_snapshot_is_repaired() {
@@ -58,6 +59,37 @@ fn unclaimed_result_is_dropped_before_a_repair() {
     node.run();
     assert!(node.replica.is_repairing());
     assert_eq!(Arc::strong_count(&files), 1);
+}
+
+#[test]
+fn inaccessible_member_file_is_not_treated_as_missing() {
+    let disk = TestDisk::default();
+    assert_eq!(disk.repairer().member_file().unwrap(), None);
+    disk.fail_lookups(io::ErrorKind::Other);
+    let error = disk.repairer().member_file().unwrap_err();
+    assert!(matches!(error, StartError::Io { .. }), "{error}");
+}
+
+/// A relative data directory is usable even if this user cannot search its ancestors, and therefore
+/// cannot reach the outer copy by its absolute path.
+#[test]
+fn unsearchable_directory_has_no_member_file() {
+    let disk = TestDisk::default();
+    disk.fail_lookups(io::ErrorKind::PermissionDenied);
+    assert_eq!(disk.repairer().member_file().unwrap(), None);
+}
+
+#[test]
+fn inaccessible_stop_marker_is_not_treated_as_missing() {
+    let disk = TestDisk::default();
+    let marker = StopMarker {
+        disk: Arc::new(disk.clone()),
+        dir: "/data".into(),
+    };
+    marker.check().unwrap();
+    disk.fail_lookups(io::ErrorKind::Other);
+    let error = marker.check().unwrap_err();
+    assert!(matches!(error, StartError::Io { .. }), "{error}");
 }
 
 /// Returns a cluster whose first node writes its member file only in [`finish_write`].
