@@ -5,7 +5,7 @@
 use arbitrary::Arbitrary;
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use littleraft_fuzz::{Corruption, put_checksum, with_allocation_limit};
+use littleraft_fuzz::{Corruption, forge_trailing_checksum, with_allocation_limit};
 use littleraft_net::fuzzing;
 
 const HEADER_BYTES: usize = 8;
@@ -48,6 +48,5 @@ fn forge_message(bytes: &mut [u8]) {
     }
     let length = (bytes.len() - HEADER_BYTES) as u16;
     bytes[HEADER_BYTES - 2..HEADER_BYTES].copy_from_slice(&length.to_le_bytes());
-    let end = bytes.len() - CHECKSUM_BYTES;
-    put_checksum(bytes, end, 0..end);
+    forge_trailing_checksum(bytes);
 }

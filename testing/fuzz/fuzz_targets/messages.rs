@@ -1,4 +1,6 @@
 //! Fuzzes the core's decoders, which handle both peer messages and log files.
+//!
+//! The core's test `values_round_trip` checks the converse: that generated values can be decoded.
 
 #![no_main]
 

@@ -1,7 +1,5 @@
 //! Corruption of valid data, as caused by faulty memory, faulty disks and broken connections.
 
-use std::ops::Range;
-
 use arbitrary::Arbitrary;
 
 /// Edits of a valid encoding.
@@ -60,12 +58,10 @@ impl Corruption {
     }
 }
 
-/// Writes the checksum of the range `covered` at `offset`. Does nothing if `bytes` is too short.
-pub fn put_checksum(bytes: &mut [u8], offset: usize, covered: Range<usize>) {
-    if let Some(checksum) = bytes.get(covered).map(crc32c::crc32c)
-        && let Some(field) = bytes.get_mut(offset..offset + 4)
-    {
-        field.copy_from_slice(&checksum.to_le_bytes());
+/// Recomputes the checksum at the end of `bytes`.
+pub fn forge_trailing_checksum(bytes: &mut [u8]) {
+    if let Some((covered, checksum)) = bytes.split_last_chunk_mut() {
+        *checksum = crc32c::crc32c(covered).to_le_bytes();
     }
 }
 

@@ -8,6 +8,6 @@ mod decoded;
 pub mod files;
 mod memory;
 
-pub use corruption::{Corruption, put_checksum, u32_at};
+pub use corruption::{Corruption, forge_trailing_checksum, u32_at};
 pub use decoded::Decoded;
 pub use memory::with_allocation_limit;

@@ -12,7 +12,10 @@ use littleraft_api::etcdserverpb::{RangeRequest, TxnRequest};
 use littleraft_fuzz::with_allocation_limit;
 use littleraft_server::command::Caller;
 use littleraft_server::store::{Store, StoreError, check_txn, reads_only};
-use littleraft_server_fuzz::{COMMANDS_MAX, STORE_BYTES, ValidCommand, requests};
+use littleraft_server_fuzz::{ValidCommand, requests};
+
+const STEPS_MAX: usize = 24;
+const STEP_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Arbitrary, Debug)]
 enum Step {
@@ -25,8 +28,10 @@ enum Step {
 
 fuzz_target!(|steps: Vec<Step>| {
     let mut store = Store::in_memory().expect("in-memory store should open");
-    for (index, step) in (1..).zip(steps).take(2 * COMMANDS_MAX) {
-        with_allocation_limit(STORE_BYTES, || run(&mut store, LogId::new(index, 1), step));
+    for (index, step) in (1..).zip(steps).take(STEPS_MAX) {
+        with_allocation_limit(STEP_BYTES_MAX, || {
+            run(&mut store, LogId::new(index, 1), step)
+        });
     }
 });
 

@@ -1,4 +1,4 @@
-//! Corrupts a value in the store's database file.
+//! Corrupts a record, a metadata value or both in the store's database file.
 
 #![no_main]
 
@@ -6,11 +6,9 @@ use std::path::Path;
 
 use arbitrary::Arbitrary;
 use libfuzzer_sys::fuzz_target;
-use littleraft_fuzz::{Corruption, with_allocation_limit};
+use littleraft_fuzz::{Corruption, forge_trailing_checksum, with_allocation_limit};
 use littleraft_server::store::Store;
-use littleraft_server_fuzz::{
-    STORE_BYTES, ValidCommand, fill, forge_record, forge_trailing_checksum, use_store,
-};
+use littleraft_server_fuzz::{STORE_BYTES, ValidCommand, fill, forge_record, use_store};
 use redb::{Database, ReadableTable, TableDefinition, WriteTransaction};
 use tempfile::TempDir;
 
@@ -19,16 +17,16 @@ const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 
 #[derive(Arbitrary, Debug)]
 struct Scenario {
-    target: Target,
-    corruption: Corruption,
+    record: Option<Fault>,
+    meta: Option<Fault>,
     commands: Vec<ValidCommand>,
 }
 
-/// A value in one of the tables, which is selected by its index.
+/// The corruption of a value in a table, which is selected by its index.
 #[derive(Arbitrary, Debug)]
-enum Target {
-    Record(u8),
-    Meta(u8),
+struct Fault {
+    index: u8,
+    corruption: Corruption,
 }
 
 fuzz_target!(|scenario: Scenario| run(&scenario));
@@ -55,9 +53,11 @@ fn run(scenario: &Scenario) {
 fn corrupt(file: &Path, scenario: &Scenario) -> Result<(), redb::Error> {
     let database = Database::open(file)?;
     let write = database.begin_write()?;
-    match scenario.target {
-        Target::Record(index) => corrupt_record(&write, index, &scenario.corruption)?,
-        Target::Meta(index) => corrupt_meta(&write, index, &scenario.corruption)?,
+    if let Some(fault) = &scenario.record {
+        corrupt_record(&write, fault.index, &fault.corruption)?;
+    }
+    if let Some(fault) = &scenario.meta {
+        corrupt_meta(&write, fault.index, &fault.corruption)?;
     }
     Ok(write.commit()?)
 }

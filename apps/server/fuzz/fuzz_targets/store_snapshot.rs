@@ -5,11 +5,9 @@
 use arbitrary::Arbitrary;
 use libfuzzer_sys::fuzz_target;
 use littleraft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
-use littleraft_fuzz::{Corruption, u32_at, with_allocation_limit};
+use littleraft_fuzz::{Corruption, forge_trailing_checksum, u32_at, with_allocation_limit};
 use littleraft_server::store::Store;
-use littleraft_server_fuzz::{
-    STORE_BYTES, ValidCommand, fill, forge_record, forge_trailing_checksum, use_store,
-};
+use littleraft_server_fuzz::{STORE_BYTES, ValidCommand, fill, forge_record, use_store};
 
 const MAX_AMPLIFICATION: usize = 64;
 /// The size of the magic number, the two revisions and the digest.

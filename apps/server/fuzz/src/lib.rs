@@ -9,8 +9,8 @@ use littleraft_api::etcdserverpb::RangeRequest;
 use littleraft_server::command::command::Kind;
 use littleraft_server::store::{Store, encode};
 
-/// The maximum number of commands that one input applies.
-pub const COMMANDS_MAX: usize = 12;
+/// The maximum number of commands that `fill` applies.
+const COMMANDS_MAX: usize = 12;
 /// The fixed memory overhead of the store's database.
 pub const STORE_BYTES: usize = 16 << 20;
 
@@ -57,12 +57,5 @@ pub fn use_store(store: &Store) {
 pub fn forge_record(revision: &[u8], record: &mut [u8]) {
     if let Some((checksum, rest)) = record.split_first_chunk_mut() {
         *checksum = crc32c::crc32c_append(crc32c::crc32c(revision), rest).to_le_bytes();
-    }
-}
-
-/// Recomputes the checksum at the end of `bytes`.
-pub fn forge_trailing_checksum(bytes: &mut [u8]) {
-    if let Some((covered, checksum)) = bytes.split_last_chunk_mut() {
-        *checksum = crc32c::crc32c(covered).to_le_bytes();
     }
 }
