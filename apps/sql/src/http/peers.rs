@@ -1,6 +1,7 @@
 //! HTTP requests to the client ports of other replicas.
 
 use std::error::Error;
+use std::iter::successors;
 use std::sync::Arc;
 
 use apps_common::{Connector, HTTP_TIMEOUT};
@@ -82,9 +83,9 @@ impl Peers {
         headers.remove(ORIGIN);
         self.client.request(request).await.map_err(|error| {
             if error.is_connect() {
-                PeerError::Unreachable(with_source(&error))
+                PeerError::Unreachable(with_root_cause(&error))
             } else {
-                PeerError::Lost(with_source(&error))
+                PeerError::Lost(with_root_cause(&error))
             }
         })
     }
@@ -118,10 +119,10 @@ impl Peers {
     }
 }
 
-/// Formats an error together with its source, which the messages of `hyper` omit.
-fn with_source(error: &dyn Error) -> String {
-    match error.source() {
-        Some(source) => format!("{error}: {source}"),
+/// Formats an error with its root cause, because the outer errors of `hyper` only name a category.
+fn with_root_cause(error: &dyn Error) -> String {
+    match successors(error.source(), |&cause| cause.source()).last() {
+        Some(cause) => format!("{error}: {cause}"),
         None => error.to_string(),
     }
 }
