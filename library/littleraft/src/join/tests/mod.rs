@@ -13,8 +13,8 @@ use littleraft_core::{Member, MemberId, Membership, Message, ReplicaId, Snapshot
 use super::{Data, Decision, Joiner, Mode, Settings};
 use crate::error::JoinError;
 use crate::identity::{address_hashes, token_hash};
+use crate::time::SECOND;
 
-const SECOND: u64 = 1_000_000_000;
 const CLUSTER: u64 = 9;
 
 fn member_id(id: u64) -> MemberId {
