@@ -49,7 +49,7 @@ impl<'a, M: RawStateMachine> Node<'a, M> {
         } = data;
         let applied = state.position().index;
         let (command_numbers, numbers) = NumberGenerator::pair((env.host.random() >> 32) as u32);
-        let core = create_core(env, &storage, initial_state, applied, numbers)?;
+        let core = create_core(env, &storage, initial_state, &state, numbers)?;
         state.compare_digests(
             core.read(|core| core.raft.config().process),
             env.config.stop_on_divergence,
@@ -188,7 +188,7 @@ fn create_core<M: RawStateMachine>(
     env: &Env<M>,
     storage: &Storage,
     initial_state: Bytes,
-    applied: u64,
+    state: &Replicated<M>,
     numbers: NumberGenerator,
 ) -> Result<SharedCore, ConfigError> {
     let default = RaftConfig::new(&storage.identity, env.host.random());
@@ -211,8 +211,10 @@ fn create_core<M: RawStateMachine>(
     });
     let now = env.host.now();
     let mut raft = Raft::new(config, storage.restored.clone(), now)?;
-    raft.step(now, Input::Applied(applied));
-    let newest_time = storage.restored.tail.last().map_or(0, |entry| entry.time);
+    raft.step(now, Input::Applied(state.position().index));
+    // A compacted log no longer has the latest timestamp, but the state does.
+    let last_entry = storage.restored.tail.last();
+    let newest_time = state.time().max(last_entry.map_or(0, |entry| entry.time));
     Ok(SharedCore::new(
         Core::new(raft, numbers, now, newest_time),
         env.host.clone(),

@@ -45,7 +45,7 @@ pub(crate) struct Core {
 }
 
 impl Core {
-    /// `newest_time` is the timestamp of the last entry in the log.
+    /// `newest_time` is the latest timestamp of an entry, whether it is in the log or compacted.
     pub(crate) fn new(raft: Raft, numbers: NumberGenerator, now: Now, newest_time: u64) -> Self {
         Self {
             raft,

@@ -1,6 +1,6 @@
 //! The cluster time, and the state machine's timer.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use littleraft_core::message::{AppendEntries, Body};
 use serde::{Deserialize, Serialize};
@@ -78,4 +78,19 @@ fn new_leader_continues_the_cluster_time() {
         (elapsed..=elapsed + elapsed / 10).contains(&advance),
         "{advance}"
     );
+}
+
+/// The follower's log is empty after it installs a snapshot. If it became the leader with an
+/// earlier time than its state's, timers and leases would stall until the clock caught up.
+#[test]
+fn restart_with_a_slow_wall_clock_continues_from_the_time_of_the_state() {
+    let (mut cluster, leader, follower) = Cluster::start();
+    let before_snapshot = cluster.nodes[leader].status().time;
+    cluster.restart_after_compaction(follower);
+    let last = cluster.nodes[leader].status().last_index;
+    cluster.until(|cluster| cluster.nodes[follower].has_compacted(last));
+
+    cluster.elapsed = Duration::ZERO;
+    cluster.restart(follower);
+    assert!(cluster.nodes[follower].status().time > before_snapshot);
 }
