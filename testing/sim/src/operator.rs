@@ -41,5 +41,11 @@ pub(crate) struct PendingChange {
     pub(crate) pending: Pending<Membership, MembersError>,
 }
 
-/// A pending leadership transfer, with the replica that received the request if that is the leader.
-pub(crate) type Transfer = (Option<u64>, Pending<ReplicaId, TransferError>);
+/// A pending leadership transfer.
+pub(crate) struct Transfer {
+    /// The replica that received the request, if it claimed to be the leader.
+    pub(crate) former: Option<u64>,
+    /// The latest term that had a leader at the time of the request.
+    pub(crate) term: u64,
+    pub(crate) pending: Pending<ReplicaId, TransferError>,
+}

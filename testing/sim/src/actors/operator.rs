@@ -194,17 +194,28 @@ fn record_members(world: &mut World<'_, impl Simulated>, membership: &Membership
     }
 }
 
-/// Checks all completed transfers. The reported successor must be a different replica that has
-/// actually been leader.
+/// Checks all completed transfers. The reported successor must actually have been leader.
+///
+/// The former leader counts only if it was elected again. That can happen if it is deposed before
+/// it handles the request, which then transfers leadership away from its successor.
 pub(crate) fn poll_transfers(world: &mut World<'_, impl Simulated>) {
     let all = std::mem::take(&mut world.operator.transfers).into_iter();
-    let (ended, remaining): (Vec<_>, Vec<_>) = all.partition(|(_, pending)| pending.is_ready());
+    let (ended, remaining): (Vec<_>, Vec<_>) =
+        all.partition(|transfer| transfer.pending.is_ready());
     world.operator.transfers = remaining;
-    for (former, pending) in ended {
-        let Ok(leader) = pending.wait() else { continue };
+    for transfer in ended {
+        let Ok(leader) = transfer.pending.wait() else {
+            continue;
+        };
         world.reach("leadership transfer completed");
-        let has_led = world.leaders.values().any(|known| *known == leader.0);
-        if !has_led || Some(leader.0) == former {
+        let former = transfer.former;
+        let first_term = if former == Some(leader.0) {
+            transfer.term + 1
+        } else {
+            0
+        };
+        let mut leaders = world.leaders.range(first_term..);
+        if !leaders.any(|(_, known)| *known == leader.0) {
             let text = format!(
                 "replica {leader} was reported as the successor of {former:?}, but did not take \
                  over"

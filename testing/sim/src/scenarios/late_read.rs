@@ -97,7 +97,7 @@ fn lead_again(
     successor: u64,
 ) -> Result<(), Violation> {
     world.delay_reads(leader, false);
-    world.request_transfer(successor, Some(ReplicaId(leader)), Some(successor));
+    world.request_transfer(successor, Some(ReplicaId(leader)));
     run_until(world, |world| world.operator.transfers.is_empty())?;
     Ok(())
 }

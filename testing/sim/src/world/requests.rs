@@ -12,7 +12,7 @@ use crate::clients::submission::Submission;
 use crate::clients::{Operation, QUERY};
 use crate::host::process::each;
 use crate::host::running::Running;
-use crate::operator::PendingChange;
+use crate::operator::{PendingChange, Transfer};
 use crate::state_machine::Simulated;
 use crate::state_machine::ledger::Incarnation;
 use crate::state_machine::probe::{FOREIGN_TAG, tagged};
@@ -137,24 +137,27 @@ impl<M: Simulated> World<'_, M> {
 
     /// Requests a leadership transfer on this replica, possibly to an ineligible target.
     pub(crate) fn transfer_leadership(&mut self, id: u64) {
-        // A leader that has been deposed may discover its successor before it handles the request.
-        let latest = self.leaders.values().next_back();
-        let leader = Some(id).filter(|id| self.claims_leadership(*id) && latest == Some(id));
         let mut others: Vec<u64> = self.members();
         others.retain(|other| *other != id);
         let is_named = !others.is_empty() && self.random.chance_permille(500);
         let to = is_named.then(|| ReplicaId(self.random.pick(&others)));
-        self.request_transfer(id, to, leader);
+        self.request_transfer(id, to);
     }
 
-    /// Requests a transfer, which must not report `former` as the successor.
-    pub(crate) fn request_transfer(&mut self, id: u64, to: Option<ReplicaId>, former: Option<u64>) {
+    /// Requests a transfer, and records what is needed to check its result.
+    pub(crate) fn request_transfer(&mut self, id: u64, to: Option<ReplicaId>) {
+        let former = self.claims_leadership(id).then_some(id);
+        let term = self.leaders.keys().next_back().copied().unwrap_or(0);
         let pending = self.with_process(
             id,
             |process| each!(&process.replica, replica => replica.transfer_leadership(to)),
         );
         if let Some(pending) = pending {
-            self.operator.transfers.push((former, pending));
+            self.operator.transfers.push(Transfer {
+                former,
+                term,
+                pending,
+            });
         }
     }
 }
