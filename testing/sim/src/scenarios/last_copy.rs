@@ -51,6 +51,14 @@ fn votes(world: &World<'_, impl Simulated>, id: u64) -> bool {
     running.is_some_and(|replica| replica.membership().is_voter(ReplicaId(id)))
 }
 
+/// Returns whether a replica's log on disk is current. Just after it has received a snapshot, the
+/// disk may still have uncommitted entries, which a restart rightly discards.
+fn is_synced(world: &World<'_, impl Simulated>, id: u64) -> bool {
+    let host = &world.hosts[&id];
+    let running = host.running.as_ref();
+    running.is_some_and(|replica| replica.raft().last() == host.durable.log().last())
+}
+
 /// Restores members from outdated backups. With three members, their roles are:
 ///
 /// ```text
@@ -113,7 +121,7 @@ fn wipe_majority(world: &mut World<'_, impl Simulated>, voters: Vec<u64>) -> Res
     let initial = world.initial_members.len();
     wiped.retain(|id| *id <= initial as u64);
     wiped.truncate(majority);
-    if wiped.len() < majority || wiped.len() == initial {
+    if wiped.len() < majority || wiped.len() == initial || !is_synced(world, last) {
         return Ok(());
     }
     world.log_event(format!("{wiped:?} are wiped, and {last} has all data"));
