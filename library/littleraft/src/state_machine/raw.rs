@@ -141,7 +141,7 @@ pub(crate) struct Fatal(Box<dyn std::error::Error + Send + Sync>);
 ///
 /// The library takes no periodic snapshots of such a state machine. It retains the log after the
 /// [`last_persisted`](Self::last_persisted) position, and requests a snapshot only for a lagging
-/// replica. `library/examples/kv` is a complete example.
+/// replica. `examples/kv` is a complete example.
 pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     /// Atomically stores everything that was applied or restored, together with `position` and
     /// `library`. This method is called after each batch, before the responses are returned to the

@@ -12,7 +12,7 @@ const EXECUTED: [(&str, &str); 3] = [
 
 #[test]
 fn readmes_contain_the_counter_example() {
-    let counter = read("library/examples/counter.rs");
+    let counter = read("examples/counter.rs");
     for readme in ["README.md", "README.zh-CN.md"] {
         let shown = read(readme);
         assert!(
@@ -24,7 +24,7 @@ fn readmes_contain_the_counter_example() {
 
 #[test]
 fn readme_program_has_at_most_25_lines() {
-    let lines = read("library/examples/counter.rs").lines().count();
+    let lines = read("examples/counter.rs").lines().count();
     assert!(lines <= 25, "counter.rs has {lines} lines");
 }
 
@@ -58,7 +58,7 @@ fn code_samples_come_from_examples_or_doctests() {
     let mut unmatched = Vec::new();
     for (language, extension) in [("rust", "rs"), ("python", "py"), ("go", "go"), ("js", "js")] {
         let mut examples = sources(
-            &["library/examples", "apps/system/clients/recipes"],
+            &["examples", "apps/system/clients/recipes"],
             extension,
         );
         if language == "rust" {

@@ -1,4 +1,4 @@
-//! The tests of the guide "Test a service": `cargo test -p littleraft-testing --test example`.
+//! The tests of the guide "Test a service": `cargo test --test testing`.
 mod common;
 
 use std::time::Duration;

@@ -1,10 +1,9 @@
-//! Tests for the transport: `cargo test --example kv`.
-
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use axum::extract::{Path, State};
 use littleraft::config::{Config, Timing};
 use littleraft::disk::MemoryDisk;
 use littleraft::membership::ReplicaId;
@@ -12,10 +11,13 @@ use littleraft::status::{Campaign, Event, RaftEvent};
 use littleraft::transport::{Cluster, Inbox, Message};
 use littleraft::{Context, Replica, StateMachine};
 use littleraft_test_support::{free_address, until_some};
+use littleraft_testing::{App, Test};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::runtime::{self, Handle, Runtime};
+use tokio::time::sleep;
 
+use crate::store::Store;
 use crate::transport::{self, Http};
 
 /// The timeout for every expected event. It only detects hangs.
@@ -73,6 +75,35 @@ impl Cluster for Service {
     fn max_message_bytes(&self) -> usize {
         self.http.max_message_bytes()
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn acknowledged_writes_survive_random_faults() {
+    let app = App::with(|builder, _| builder.start_durable(Store::open));
+    let test = Test::new(app).seeds(1..=3);
+    test.run(async |cluster| {
+        cluster.inject_faults();
+        let mut acknowledged = Vec::new();
+        for number in 0..60 {
+            let key = Path(number.to_string());
+            let put = crate::put_key(State(cluster.any().await), key, format!("value {number}"));
+            if put.await.is_ok() {
+                acknowledged.push(number);
+            }
+            sleep(Duration::from_millis(cluster.random(800))).await;
+        }
+        let values = cluster.assert_agreement(|store| {
+            let view = store.view().unwrap();
+            let values = (0..60).map(|number| view.get(&number.to_string()).unwrap());
+            values.collect::<Vec<_>>()
+        });
+        let values = values.await;
+        assert!(!acknowledged.is_empty());
+        for number in acknowledged {
+            assert_eq!(values[number], Some(format!("value {number}")));
+        }
+    })
+    .await;
 }
 
 #[test]

@@ -1,4 +1,33 @@
 //! A service registry with an HTTP API. Each process runs one replica.
+//!
+//! Create a token for the admin endpoint, and start three replicas, each in its own terminal. They
+//! store their data in `data-1` to `data-3`, and the leader prints `monitor: started`.
+//!
+//! ```sh
+//! openssl rand -hex 32 > admin-token
+//! cargo run --example service -- 1
+//! cargo run --example service -- 2
+//! cargo run --example service -- 3
+//! ```
+//!
+//! Register a service through any replica, look it up, and watch for the next change. A
+//! registration expires after a minute unless it is repeated, and the leader removes it as soon as
+//! nothing listens at its address. Here, the service is a web server:
+//!
+//! ```sh
+//! python3 -m http.server --bind 127.0.0.1 8080 &
+//! curl 127.0.0.1:8001 --json '{"Register": {"name": "web", "address": "127.0.0.1:8080"}}'
+//! curl 127.0.0.1:8002/web       # "127.0.0.1:8080"
+//! curl 127.0.0.1:8003/watch/0   # [1,{"web":"127.0.0.1:8080"}], so the next watch is /watch/1
+//! ```
+//!
+//! Kill any replica, and the other two continue. Restart it, and it catches up, even if you have
+//! deleted its directory. The dashboard is at <http://127.0.0.1:9001/dashboard>, with the token as
+//! the password. The tutorial `library/littleraft/guide/service.md` builds this program in steps.
+
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::SocketAddr;
@@ -126,7 +155,10 @@ async fn check_services(
 async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt::init();
     let mut args = std::env::args().skip(1);
-    let id: u64 = args.next().ok_or("missing replica id")?.parse()?;
+    let id = args.next().and_then(|id| id.parse().ok());
+    let Some(id @ 1..=999) = id else {
+        return Err("the first argument must be a replica id from 1 to 999".into());
+    };
 
     let setting = |name, default: &str| std::env::var(name).unwrap_or(default.into());
     let local = |port: u64| format!("127.0.0.1:{}", port + id);

@@ -1,15 +1,27 @@
 //! A key-value service on axum and redb. Raft runs on the service's own HTTP port, existing data is
 //! imported, and reads run concurrently. The binary includes the commands of `littleraft-admin`.
 //!
-//! ```text
-//! kv put data-1 color red                # data from before the cluster
-//! kv serve data-1 1 127.0.0.1:8001 &
-//! kv serve data-2 2 127.0.0.1:8002 &
-//! curl 127.0.0.1:8001/initialize --json '{"1": "127.0.0.1:8001", "2": "127.0.0.1:8002"}'
-//! kv serve data-3 3 127.0.0.1:8003 &
-//! kv member add 3=127.0.0.1:8003 --endpoints 127.0.0.1:8001/admin
-//! curl 127.0.0.1:8003/keys/color
+//! Write a key before there is a cluster, and then start three replicas, each in its own terminal.
+//! They store their data in `kv-1` to `kv-3`, and log which of them is the leader.
+//!
+//! ```sh
+//! cargo run --example kv -- put kv-1 color red
+//! cargo run --example kv -- serve kv-1 1 127.0.0.1:8501
+//! cargo run --example kv -- serve kv-2 2 127.0.0.1:8502
+//! cargo run --example kv -- serve kv-3 3 127.0.0.1:8503
 //! ```
+//!
+//! Form a cluster of the first two, add the third, and send requests to any replica:
+//!
+//! ```sh
+//! curl 127.0.0.1:8501/initialize --json '{"1": "127.0.0.1:8501", "2": "127.0.0.1:8502"}'
+//! cargo run --example kv -- member add 3=127.0.0.1:8503 --endpoints 127.0.0.1:8501/admin
+//! curl -X PUT 127.0.0.1:8502/keys/size --data-binary large
+//! curl 127.0.0.1:8503/keys/color   # red
+//! ```
+//!
+//! Kill any replica, and the other two continue. Restart it, and it catches up, even if you have
+//! deleted its directory.
 
 mod store;
 #[cfg(test)]
@@ -109,12 +121,13 @@ async fn get_key(State(replica): Service, Path(key): Path<String>) -> Response<S
     }
     found
         .map_err(unavailable)?
-        .ok_or((StatusCode::NOT_FOUND, String::new()))
+        .ok_or((StatusCode::NOT_FOUND, "the key does not exist".into()))
 }
 
 /// Bootstraps the cluster from the data of the member with the lowest id, unless a member has one.
 async fn initialize(State(replica): Service, members: Json<BTreeMap<u64, String>>) -> Response<()> {
-    replica.initialize(members.0).await.map_err(unavailable)
+    let initialized = replica.initialize(members.0).await;
+    initialized.map_err(|error| (StatusCode::BAD_REQUEST, error.to_string()))
 }
 
 fn unavailable(error: impl Display) -> (StatusCode, String) {

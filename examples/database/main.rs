@@ -1,0 +1,120 @@
+//! A replicated SQLite database with an HTTP API.
+//!
+//! Start three replicas, each in its own terminal. They store their data in `database-1` to
+//! `database-3`, and log which of them is the leader.
+//!
+//! ```sh
+//! cargo run --example database -- 1
+//! cargo run --example database -- 2
+//! cargo run --example database -- 3
+//! ```
+//!
+//! Send requests to any replica. A request is a list of statements, which run in one transaction.
+//! `/execute` may write, and `/query` is a linearizable read. Each statement returns its rows.
+//!
+//! ```sh
+//! curl 127.0.0.1:8301/execute --json '[
+//!   {"sql": "CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT UNIQUE)"},
+//!   {"sql": "INSERT INTO users (name) VALUES (?) RETURNING id", "params": ["Ada"]}]'
+//! curl 127.0.0.1:8302/query --json '[{"sql": "SELECT id, name FROM users"}]'
+//! ```
+//!
+//! Kill any replica, and the other two continue. Restart it, and it catches up, even if you have
+//! deleted its directory.
+//!
+//! Status 400 is an SQL error, and the transaction had no effect. After 503, send the request
+//! again. After 504, the transaction may still commit, so repeat it only if that is harmless, for
+//! example because it inserts a unique key.
+//!
+//! Every replica runs every statement, so the SQL is restricted to what is deterministic. There
+//! are no date or random functions, so pass such values as parameters. A row has at most 64 KiB,
+//! and a request at most 2 MiB. `sql.rs` has all rules and limits.
+//!
+//! The API has no authentication, so it listens only on loopback.
+
+mod sql;
+mod store;
+#[cfg(test)]
+mod tests;
+
+use std::fmt::Display;
+use std::io::ErrorKind;
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing::post;
+use axum::{Json, Router};
+use littleraft::Replica;
+use littleraft::error::ProposeError;
+use littleraft_admin::shutdown_signal;
+use tokio::net::TcpListener;
+use tokio::task::spawn_blocking;
+
+use self::sql::{Output, Statement};
+use self::store::Database;
+
+type HttpError = (StatusCode, String);
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    tracing_subscriber::fmt::init();
+    let id = std::env::args().nth(1).and_then(|id| id.parse().ok());
+    let Some(id @ 1..=3) = id else {
+        return Err("usage: database 1|2|3".into());
+    };
+
+    let listener = TcpListener::bind(format!("127.0.0.1:830{id}")).await?;
+    let replica = Replica::builder(id)
+        .members([1, 2, 3].map(|id| (id, format!("127.0.0.1:730{id}"))))
+        .data_dir(format!("database-{id}"))
+        .start_durable(Database::open)?;
+    let routes = Router::new()
+        .route("/execute", post(execute))
+        .route("/query", post(query))
+        .with_state(replica.clone());
+    println!("replica {id} serves http://{}", listener.local_addr()?);
+    axum::serve(listener, routes)
+        .with_graceful_shutdown(shutdown_signal(replica.clone())?)
+        .await?;
+    // Returns the cause if the replica has failed.
+    Ok(replica.stop().await?)
+}
+
+async fn execute(
+    State(replica): State<Replica<Database>>,
+    Json(statements): Json<Vec<Statement>>,
+) -> Result<Json<Vec<Output>>, HttpError> {
+    match replica.propose(statements).await {
+        Ok(response) => response.map(Json).map_err(bad_request),
+        Err(error @ ProposeError::Unavailable(_)) => Err(unavailable(error)),
+        Err(error @ ProposeError::Unknown(_)) => {
+            Err((StatusCode::GATEWAY_TIMEOUT, error.to_string()))
+        }
+        Err(error) => Err(bad_request(error)),
+    }
+}
+
+/// Only the view is created on the apply thread, so slow queries delay no other request.
+async fn query(
+    State(replica): State<Replica<Database>>,
+    Json(statements): Json<Vec<Statement>>,
+) -> Result<Json<Vec<Output>>, HttpError> {
+    let view = replica.read(Database::view).await.map_err(unavailable)?;
+    let response = spawn_blocking(move || {
+        let response = view.and_then(|view| view.query(&statements));
+        if matches!(&response, Err(error) if error.kind() == ErrorKind::InvalidData) {
+            replica.report_corruption(move |store| store.view()?.query(&statements).map(drop));
+        }
+        response
+    });
+    let response = response.await.map_err(unavailable)?.map_err(unavailable)?;
+    response.map(Json).map_err(bad_request)
+}
+
+fn bad_request(error: impl Display) -> HttpError {
+    (StatusCode::BAD_REQUEST, error.to_string())
+}
+
+fn unavailable(error: impl Display) -> HttpError {
+    (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+}

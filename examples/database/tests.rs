@@ -1,0 +1,348 @@
+use std::fs::{self, File};
+use std::io::{ErrorKind, Seek, SeekFrom, Write};
+use std::time::{Duration, UNIX_EPOCH};
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use littleraft::Context;
+use littleraft::raw::{DurableStateMachine, LibraryState, LogId, RawStateMachine, Snapshot};
+use littleraft_testing::{App, Test};
+use tempfile::TempDir;
+use tokio::time::sleep;
+
+use crate::sql::{Response, Statement, Value};
+use crate::store::Database;
+
+const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
+
+fn statements(sql: &[&str]) -> Vec<Statement> {
+    let statement = |sql: &&str| Statement {
+        sql: sql.to_string(),
+        params: Vec::new(),
+    };
+    sql.iter().map(statement).collect()
+}
+
+fn rows(database: &Database, sql: &str) -> Vec<Vec<Value>> {
+    let response = database.view().unwrap().query(&statements(&[sql]));
+    response.unwrap().unwrap().remove(0).rows
+}
+
+/// Returns all that SQL can observe of a database with the table `t`, including its page layout.
+fn dump(database: &Database) -> Vec<Vec<Value>> {
+    let mut dump = rows(database, "SELECT * FROM sqlite_schema");
+    if !dump.is_empty() {
+        dump.extend(rows(database, "SELECT rowid, * FROM t"));
+        dump.extend(rows(database, "SELECT * FROM dbstat"));
+    }
+    dump
+}
+
+impl PartialEq for Database {
+    fn eq(&self, other: &Self) -> bool {
+        dump(self) == dump(other)
+    }
+}
+
+impl std::fmt::Debug for Database {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        dump(self).fmt(formatter)
+    }
+}
+
+/// A database with one row in the table `t`.
+struct Fixture {
+    database: Database,
+    dir: TempDir,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let dir = TempDir::new().unwrap();
+        let database = Database::open(dir.path()).unwrap();
+        let mut fixture = Self { database, dir };
+        let setup = ["CREATE TABLE t (x UNIQUE)", "INSERT INTO t VALUES (1)"];
+        fixture.execute(&setup).unwrap();
+        fixture
+    }
+
+    fn execute(&mut self, sql: &[&str]) -> Response {
+        let context = Context::new(1, UNIX_EPOCH);
+        self.database.apply(statements(sql), &context).unwrap()
+    }
+
+    /// Checks that the statements fail with this message, and roll back an earlier write.
+    #[track_caller]
+    fn assert_rejected(&mut self, sql: &[&str], expected: &str) {
+        let before = dump(&self.database);
+        let error = self.execute(&[&["INSERT INTO t VALUES (2)"], sql].concat());
+        let error = error.expect_err(sql[0]);
+        assert!(error.contains(expected), "{sql:?}: {error}");
+        assert_eq!(dump(&self.database), before, "{sql:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn transactions_survive_random_faults() {
+    let app = App::with(|builder, _| builder.start_durable(Database::open));
+    let test = Test::new(app).seeds(1..=3);
+    test.run(async |cluster| {
+        let setup = [
+            "CREATE TABLE t (id UNIQUE, amount)",
+            "INSERT INTO t VALUES ('sum', 0)",
+        ];
+        let created = cluster.replica(1).propose(statements(&setup)).await;
+        created.unwrap().unwrap();
+        cluster.inject_faults();
+        for id in 1..=60 {
+            // The unique id makes a retry harmless, because it rolls back the update.
+            let update = "UPDATE t SET amount = amount + 1 WHERE id = 'sum'";
+            let request = statements(&[update, &format!("INSERT INTO t VALUES ({id}, 1)")]);
+            let mut may_be_applied = false;
+            while let Err((status, message)) =
+                crate::execute(State(cluster.any().await), Json(request.clone())).await
+            {
+                if status == StatusCode::BAD_REQUEST {
+                    assert!(may_be_applied && message.contains("UNIQUE"), "{message}");
+                    break;
+                }
+                may_be_applied |= status == StatusCode::GATEWAY_TIMEOUT;
+                sleep(Duration::from_millis(100)).await;
+            }
+            sleep(Duration::from_millis(cluster.random(800))).await;
+        }
+        cluster.assert_agreement(dump).await;
+        let totals = "SELECT count(*) - 1, max(amount) FROM t";
+        let totals = cluster.assert_agreement(|database| rows(database, totals));
+        assert_eq!(totals.await, [[Value::Integer(60), Value::Integer(60)]]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn isolated_leader_serves_no_queries() {
+    let app = App::with(|builder, _| builder.start_durable(Database::open));
+    let test = Test::new(app);
+    test.run(async |cluster| {
+        let leader = cluster.leader().await;
+        let query = || {
+            crate::query(
+                State(cluster.replica(leader)),
+                Json(statements(&["SELECT 1"])),
+            )
+        };
+        assert!(query().await.is_ok());
+        cluster.isolate(leader);
+        assert_eq!(
+            query().await.unwrap_err().0,
+            StatusCode::SERVICE_UNAVAILABLE
+        );
+    })
+    .await;
+}
+
+#[test]
+fn database_passes_the_conformance_check() {
+    let commands = [
+        "CREATE TABLE t (x UNIQUE)",
+        "INSERT INTO t VALUES (1), (zero)",
+        "INSERT INTO t VALUES (1), (2), (NULL) RETURNING rowid",
+        "DELETE FROM t WHERE x = 1",
+        "INSERT INTO t VALUES (NULL)",
+    ];
+    let dir = TempDir::new().unwrap();
+    let commands = commands.map(|sql| statements(&[sql]));
+    littleraft_testing::durable_state_machine(dir.path(), Database::open, commands).unwrap();
+}
+
+#[test]
+fn parameters_round_trip() {
+    let json = r#"[{"sql": "SELECT ?, ?, ?, ?, ?", "params": [null, -1, 0.5, "é", [0, 255]]}]"#;
+    let request: Vec<Statement> = serde_json::from_str(json).unwrap();
+    let encoding = Database::COMMAND_ENCODING;
+    let decoded = (encoding.decode)(&(encoding.encode)(&request).unwrap()).unwrap();
+    let fixture = Fixture::new();
+    let outputs = fixture.database.view().unwrap().query(&decoded).unwrap();
+    let json = serde_json::to_string(&outputs.unwrap()).unwrap();
+    assert_eq!(
+        json,
+        r#"[{"rows":[[null,-1,0.5,"é",[0,255]]],"changes":0}]"#
+    );
+}
+
+#[test]
+fn ordinary_schema_changes_work() {
+    let sql = [
+        "CREATE TABLE u (id INTEGER PRIMARY KEY, x REFERENCES t (x), y DEFAULT (abs(-1)))",
+        "CREATE INDEX i ON u (lower(y))",
+        "CREATE VIEW v AS SELECT * FROM u",
+        "CREATE TRIGGER copy AFTER INSERT ON t BEGIN INSERT INTO u (x) VALUES (new.x); END",
+        "INSERT INTO t VALUES (2)",
+        "ALTER TABLE u ADD COLUMN z INT DEFAULT 3 CHECK (z > 0)",
+        "ALTER TABLE u RENAME COLUMN y TO w",
+        "ALTER TABLE u RENAME TO renamed",
+        "SELECT * FROM v",
+        "DROP TRIGGER copy",
+        "DROP VIEW v",
+        "DROP INDEX i",
+        "ALTER TABLE renamed DROP COLUMN z",
+        "DROP TABLE renamed",
+    ];
+    let outputs = Fixture::new().execute(&sql).unwrap();
+    assert_eq!(outputs[4].changes, 2);
+    assert_eq!(outputs[8].rows, [[1, 2, 1, 3].map(Value::Integer)]);
+}
+
+#[test]
+fn sql_errors_roll_back_the_request() {
+    let mut fixture = Fixture::new();
+    for (sql, expected) in [
+        ("SELEKT 1", "statement 2: near \"SELEKT\": syntax error"),
+        ("INSERT INTO t VALUES (1)", "UNIQUE"),
+        ("INSERT OR ROLLBACK INTO t VALUES (1)", "UNIQUE"),
+        ("INSERT OR FAIL INTO t VALUES (3), (1)", "UNIQUE"),
+        ("INSERT INTO t (rowid) VALUES ('a')", "mismatch"),
+        ("SELECT ?", "parameters"),
+        ("SELECT 1; SELECT 2", "Multiple statements"),
+        ("", "mpty"),
+    ] {
+        fixture.assert_rejected(&[sql], expected);
+    }
+    let deferred = "CREATE TABLE u (x REFERENCES t (x) DEFERRABLE INITIALLY DEFERRED)";
+    fixture.assert_rejected(&[deferred, "INSERT INTO u VALUES (9)"], "FOREIGN KEY");
+}
+
+#[test]
+fn unlisted_functions_are_rejected_everywhere() {
+    let mut fixture = Fixture::new();
+    let insert = "INSERT INTO t (x) VALUES (3)";
+    for call in [
+        "random()",
+        "date('now')",
+        "CURRENT_TIME",
+        "last_insert_rowid()",
+        "changes()",
+    ] {
+        let default = format!("CREATE TABLE u (x DEFAULT ({call}))");
+        let trigger = format!("CREATE TRIGGER r AFTER INSERT ON t BEGIN SELECT {call}; END");
+        let view = format!("CREATE VIEW v AS SELECT {call}");
+        let check = format!("ALTER TABLE t ADD COLUMN y CHECK (x < 3 OR {call})");
+        for sql in [
+            &[&*format!("SELECT {call}")][..],
+            &[&default, "INSERT INTO u DEFAULT VALUES"],
+            &[&trigger, insert],
+            &[&view, "SELECT * FROM v"],
+            &[&check, insert],
+        ] {
+            fixture.assert_rejected(sql, "() is not allowed");
+        }
+    }
+}
+
+#[test]
+fn other_sources_of_divergence_are_rejected() {
+    let mut fixture = Fixture::new();
+    for sql in [
+        "INSERT INTO t (rowid) VALUES (9223372036854775807), (NULL)",
+        "UPDATE t SET rowid = 9223372036854775807 WHERE x = 1",
+        "CREATE TABLE u AS SELECT 1 a, 1 a, 1 a, 1 a, 1 a, 1 a",
+        "CREATE TABLE u (id INTEGER PRIMARY KEY AUTOINCREMENT)",
+        "CREATE TEMP TABLE u (x)",
+        "CREATE VIRTUAL TABLE u USING fts5 (x)",
+        "PRAGMA user_version = 0",
+        "SELECT * FROM pragma_database_list",
+        "EXPLAIN SELECT 1",
+        "ANALYZE",
+        "COMMIT",
+        "SAVEPOINT s",
+    ] {
+        fixture.assert_rejected(&[sql], "is not allowed");
+    }
+}
+
+#[test]
+fn statements_reach_no_other_files() {
+    let mut fixture = Fixture::new();
+    let path = fixture.dir.path().join("other.db");
+    let name = format!("'{}'", path.display());
+    fixture.assert_rejected(&[&format!("ATTACH {name} AS other")], "not allowed");
+    fixture.assert_rejected(&[&format!("ATTACH {name} || '' AS other")], "not allowed");
+    fixture.assert_rejected(&[&format!("VACUUM INTO {name}")], "cannot VACUUM");
+    fixture.assert_rejected(&[&format!("SELECT load_extension({name})")], "not allowed");
+    assert!(!path.exists());
+}
+
+#[test]
+fn limits_end_large_requests() {
+    let mut fixture = Fixture::new();
+    let insert = format!("{ENDLESS} INSERT INTO t SELECT -i FROM n");
+    fixture.assert_rejected(&[&insert], "the request is too long");
+    let select = format!("{ENDLESS} SELECT '{}' FROM n", "x".repeat(1000));
+    fixture.assert_rejected(&[&select], "the response is too large");
+    let double = "WITH RECURSIVE n(s) AS (SELECT 'x' UNION ALL SELECT s || s FROM n)";
+    fixture.assert_rejected(&[&format!("{double} SELECT count(*) FROM n")], "too big");
+}
+
+#[test]
+fn queries_cannot_write() {
+    let fixture = Fixture::new();
+    for sql in ["DELETE FROM t RETURNING x", "DROP TABLE t", "COMMIT"] {
+        let response = fixture.database.view().unwrap().query(&statements(&[sql]));
+        assert!(response.unwrap().is_err(), "{sql}");
+    }
+    assert_eq!(
+        rows(&fixture.database, "SELECT x FROM t"),
+        [[Value::Integer(1)]]
+    );
+}
+
+#[test]
+fn applied_index_survives_a_restart_but_not_a_restore() {
+    let Fixture { mut database, dir } = Fixture::new();
+    let index = 0x8000_0001_8000_0002;
+    let context = Context::new(index, UNIX_EPOCH);
+    database
+        .apply(statements(&["DELETE FROM t"]), &context)
+        .unwrap()
+        .unwrap();
+    let mut snapshot = Vec::new();
+    database
+        .snapshot()
+        .unwrap()
+        .write_to(&mut snapshot)
+        .unwrap();
+    drop(database);
+
+    let mut database = Database::open(dir.path()).unwrap();
+    assert_eq!(database.applied_index(), Some(index));
+    database.restore(&mut &snapshot[..]).unwrap();
+    drop(database);
+    assert_eq!(Database::open(dir.path()).unwrap().applied_index(), Some(0));
+}
+
+#[test]
+fn corruption_is_not_a_response() {
+    let Fixture { mut database, dir } = Fixture::new();
+    database
+        .commit(LogId::new(1, 1), &LibraryState::default())
+        .unwrap();
+    drop(database);
+    let path = dir.path().join("data.db");
+    let mut file = File::options().write(true).open(&path).unwrap();
+    file.seek(SeekFrom::Start(4096)).unwrap();
+    file.write_all(&[0xff; 4096]).unwrap();
+    drop(file);
+
+    let mut database = Database::open(dir.path()).unwrap();
+    let insert = statements(&["INSERT INTO t VALUES (2)"]);
+    let error = database.apply(insert, &Context::new(2, UNIX_EPOCH));
+    assert_eq!(error.unwrap_err().kind(), ErrorKind::InvalidData);
+
+    drop(database);
+    fs::remove_file(path).unwrap();
+    assert_eq!(
+        Database::open(dir.path()).unwrap_err().kind(),
+        ErrorKind::InvalidData
+    );
+}
