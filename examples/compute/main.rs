@@ -1,7 +1,7 @@
 //! A distributed computation that counts the primes below ten million.
 //!
 //! Start three workers, each in its own terminal. They store their data in `compute-1` to
-//! `compute-3`, and the computation begins once all three are running.
+//! `compute-3`, and use ports 7201 to 7203. The computation begins once all three are running.
 //!
 //! ```sh
 //! cargo run --example compute -- 1

@@ -27,10 +27,13 @@
 //! example because it inserts a unique key.
 //!
 //! Every replica runs every statement, so the SQL is restricted to what is deterministic. There
-//! are no date or random functions, so pass such values as parameters. A row has at most 64 KiB,
-//! and a request at most 2 MiB. `sql.rs` has all rules and limits.
+//! are no date or random functions, so pass such values as parameters. A parameter is null, a
+//! number, a string or an array of bytes. There are no views and no `ALTER TABLE`. A row has at
+//! most 64 KiB, and a request at most 2 MiB and a million steps. `sql.rs` has all rules and limits.
 //!
-//! The API has no authentication, so it listens only on loopback.
+//! The limits end a query that runs away by mistake, but a hostile one can still exhaust the memory
+//! of all replicas while SQLite compiles it. Serve only trusted clients. This program has no
+//! authentication, so it listens only on loopback, with Raft on ports 7301 to 7303.
 
 mod sql;
 mod store;
@@ -63,7 +66,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         return Err("usage: database 1|2|3".into());
     };
 
-    let listener = TcpListener::bind(format!("127.0.0.1:830{id}")).await?;
+    let address = format!("127.0.0.1:830{id}");
+    let listener = TcpListener::bind(&address).await;
+    let listener = listener.map_err(|error| format!("cannot listen on {address}: {error}"))?;
     let replica = Replica::builder(id)
         .members([1, 2, 3].map(|id| (id, format!("127.0.0.1:730{id}"))))
         .data_dir(format!("database-{id}"))
@@ -72,7 +77,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .route("/execute", post(execute))
         .route("/query", post(query))
         .with_state(replica.clone());
-    println!("replica {id} serves http://{}", listener.local_addr()?);
+    println!("replica {id} serves http://{address}");
     axum::serve(listener, routes)
         .with_graceful_shutdown(shutdown_signal(replica.clone())?)
         .await?;

@@ -18,18 +18,28 @@ use rusqlite::{Batch, Connection, ErrorCode, OpenFlags, ToSql, params_from_iter}
 use serde::{Deserialize, Serialize};
 
 /// The allowed functions, none of which reads a clock, a random number or the connection's state.
+/// The JSON functions are missing because they can corrupt an index: they treat a value differently
+/// before and after it is stored.
 const FUNCTIONS: &str = "abs avg char coalesce concat concat_ws count dense_rank glob group_concat \
     hex ifnull iif instr lag lead length like lower ltrim max min nullif rank replace round \
-    row_number rtrim sign substr substring sum total trim typeof unhex unicode upper \
-    json json_array json_extract json_group_array json_object json_set json_valid -> ->>";
+    row_number rtrim sign substr substring sum total trim typeof unhex unicode upper";
+
+/// These limit the cost of one instruction, and the depth of SQLite's recursion on our stack.
+const LIMITS: [(Limit, i32); 7] = [
+    (Limit::SQLITE_LIMIT_LENGTH, 64 << 10),
+    (Limit::SQLITE_LIMIT_SQL_LENGTH, 10_000),
+    (Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, 100),
+    (Limit::SQLITE_LIMIT_COLUMN, 64),
+    (Limit::SQLITE_LIMIT_EXPR_DEPTH, 20),
+    (Limit::SQLITE_LIMIT_COMPOUND_SELECT, 10),
+    (Limit::SQLITE_LIMIT_TRIGGER_DEPTH, 10),
+];
 
 /// The limits for the instructions of SQLite's virtual machine in one request. Unlike a timeout,
-/// they end a statement at the same point on every replica. The cost of an instruction varies, so
-/// they protect against mistakes, but not against a hostile client.
+/// they end a statement at the same point on every replica.
 const WRITE_STEPS_MAX: i32 = 1_000_000;
 const READ_STEPS_MAX: i32 = 100_000_000;
 const STEPS_PER_CHECK: i32 = 100;
-const ROW_BYTES_MAX: i32 = 64 << 10;
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -72,8 +82,7 @@ pub fn connect(path: &Path, flags: OpenFlags) -> rusqlite::Result<Connection> {
         functions.push((row.get("name")?, row.get("narg")?));
         Ok(())
     })?;
-    // Replacing the functions also covers the calls that the authorizer misses, such as those in
-    // the constraint of an added column.
+    // Unlike the authorizer, this also covers the expressions that are stored in the schema.
     for (name, arguments) in functions {
         if !FUNCTIONS.split(' ').any(|allowed| allowed == name) {
             let message = format!("function {name}() is not allowed");
@@ -83,11 +92,9 @@ pub fn connect(path: &Path, flags: OpenFlags) -> rusqlite::Result<Connection> {
             })?;
         }
     }
-    connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, ROW_BYTES_MAX)?;
-    connection.set_limit(Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, 100)?;
-    // These two limit the depth of SQLite's recursion, which would otherwise overflow the stack.
-    connection.set_limit(Limit::SQLITE_LIMIT_EXPR_DEPTH, 100)?;
-    connection.set_limit(Limit::SQLITE_LIMIT_TRIGGER_DEPTH, 10)?;
+    for (limit, value) in LIMITS {
+        connection.set_limit(limit, value)?;
+    }
     Ok(connection)
 }
 
@@ -223,20 +230,16 @@ fn authorizer(violation: Arc<OnceLock<String>>) -> impl FnMut(AuthContext<'_>) -
             | Insert { .. }
             | Update { .. }
             | Delete { .. }
-            | AlterTable { .. }
             | DropTable { .. }
             | CreateIndex { .. }
             | Reindex { .. }
             | DropIndex { .. }
-            | CreateView { .. }
-            | DropView { .. }
             | CreateTrigger { .. }
             | DropTrigger { .. } => return Authorization::Allow,
-            // `ALTER TABLE` checks new constraints with this pragma.
-            Pragma {
-                pragma_name: "quick_check",
-                ..
-            } => return Authorization::Allow,
+            // It can call the original functions, and change the meaning of an existing index.
+            AlterTable { .. } => "ALTER TABLE",
+            // No limit applies to the depth of nested views.
+            CreateView { .. } => "CREATE VIEW",
             Pragma { .. } => "PRAGMA",
             Transaction { .. } | Savepoint { .. } => "transaction control",
             _ => "this kind of statement",

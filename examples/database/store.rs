@@ -42,21 +42,24 @@ impl Database {
         for copy in fs::read_dir(dir.join(COPIES))? {
             fs::remove_dir_all(copy?.path())?;
         }
-        let had_data = dir.join(DATA).try_exists()?;
         let raft = Connection::open(dir.join("raft.db")).map_err(io_error)?;
         use_wal(&raft).map_err(io_error)?;
-        let committed = load_commit(&raft).map_err(io_error)?;
-        if committed.is_some() && !had_data {
-            return Err(io::Error::new(ErrorKind::InvalidData, "data.db is missing"));
-        }
         let data = sql::connect(&dir.join(DATA), OpenFlags::default()).map_err(io_error)?;
         use_wal(&data).map_err(io_error)?;
+        let applied = load_applied(&data).map_err(io_error)?;
+        let (position, library, expected) = load_commit(&raft).map_err(io_error)?;
+        // SQLite takes a missing or corrupt log for the remains of a crash, and rolls back.
+        if applied < expected {
+            let message =
+                format!("{DATA} has lost transactions (has: {applied}, needs: {expected})");
+            return Err(io::Error::new(ErrorKind::InvalidData, message));
+        }
         Ok(Self {
             dir: dir.to_owned(),
-            applied: load_applied(&data).map_err(io_error)?,
-            committed: committed.unwrap_or_default(),
             data,
             raft,
+            applied,
+            committed: (position, library),
         })
     }
 
@@ -119,6 +122,9 @@ impl raw::RawStateMachine for Database {
         let received = sql::connect(&path, OpenFlags::default()).map_err(io_error)?;
         // The index may be from another cluster, if the snapshot is a backup.
         store_applied(&received, 0).map_err(io_error)?;
+        self.raft
+            .execute_batch("UPDATE raft SET applied = 0")
+            .map_err(io_error)?;
         copy_pages(&received, &mut self.data)?;
         self.applied = 0;
         Ok(())
@@ -128,8 +134,10 @@ impl raw::RawStateMachine for Database {
 impl raw::DurableStateMachine for Database {
     /// SQLite syncs each transaction by default, so the data is already durable.
     fn commit(&mut self, position: LogId, library: &LibraryState) -> io::Result<()> {
-        let row = (position.index as i64, position.term as i64, &*library.0);
-        let sql = "REPLACE INTO raft (rowid, idx, term, library) VALUES (1, ?, ?, ?)";
+        let [index, term, applied] =
+            [position.index, position.term, self.applied].map(|n| n as i64);
+        let sql = "REPLACE INTO raft (rowid, idx, term, library, applied) VALUES (1, ?, ?, ?, ?)";
+        let row = (index, term, &*library.0, applied);
         self.raft.execute(sql, row).map_err(io_error)?;
         self.committed = (position, library.clone());
         Ok(())
@@ -170,16 +178,15 @@ fn use_wal(connection: &Connection) -> rusqlite::Result<()> {
     connection.query_one("PRAGMA wal_checkpoint", (), |_| Ok(()))
 }
 
-fn load_commit(raft: &Connection) -> rusqlite::Result<Option<(LogId, LibraryState)>> {
-    raft.execute_batch("CREATE TABLE IF NOT EXISTS raft (idx, term, library)")?;
-    let commit = raft.query_one("SELECT idx, term, library FROM raft", (), |row| {
-        let (index, term, library): (i64, i64, Vec<u8>) = row.try_into()?;
-        Ok((
-            LogId::new(index as u64, term as u64),
-            LibraryState(library.into()),
-        ))
+/// Returns the arguments of the last commit, and the applied index at that time.
+fn load_commit(raft: &Connection) -> rusqlite::Result<(LogId, LibraryState, u64)> {
+    raft.execute_batch("CREATE TABLE IF NOT EXISTS raft (idx, term, library, applied)")?;
+    let commit = raft.query_one("SELECT * FROM raft", (), |row| {
+        let (index, term, library, applied): (i64, i64, Vec<u8>, i64) = row.try_into()?;
+        let position = LogId::new(index as u64, term as u64);
+        Ok((position, LibraryState(library.into()), applied as u64))
     });
-    commit.optional()
+    Ok(commit.optional()?.unwrap_or_default())
 }
 
 /// Stores the index in the two 32-bit fields that SQLite's header reserves for applications. They

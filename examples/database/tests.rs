@@ -176,22 +176,16 @@ fn ordinary_schema_changes_work() {
     let sql = [
         "CREATE TABLE u (id INTEGER PRIMARY KEY, x REFERENCES t (x), y DEFAULT (abs(-1)))",
         "CREATE INDEX i ON u (lower(y))",
-        "CREATE VIEW v AS SELECT * FROM u",
         "CREATE TRIGGER copy AFTER INSERT ON t BEGIN INSERT INTO u (x) VALUES (new.x); END",
         "INSERT INTO t VALUES (2)",
-        "ALTER TABLE u ADD COLUMN z INT DEFAULT 3 CHECK (z > 0)",
-        "ALTER TABLE u RENAME COLUMN y TO w",
-        "ALTER TABLE u RENAME TO renamed",
-        "SELECT * FROM v",
+        "SELECT * FROM u",
         "DROP TRIGGER copy",
-        "DROP VIEW v",
         "DROP INDEX i",
-        "ALTER TABLE renamed DROP COLUMN z",
-        "DROP TABLE renamed",
+        "DROP TABLE u",
     ];
     let outputs = Fixture::new().execute(&sql).unwrap();
-    assert_eq!(outputs[4].changes, 2);
-    assert_eq!(outputs[8].rows, [[1, 2, 1, 3].map(Value::Integer)]);
+    assert_eq!(outputs[3].changes, 2);
+    assert_eq!(outputs[4].rows, [[1, 2, 1].map(Value::Integer)]);
 }
 
 #[test]
@@ -226,14 +220,12 @@ fn unlisted_functions_are_rejected_everywhere() {
     ] {
         let default = format!("CREATE TABLE u (x DEFAULT ({call}))");
         let trigger = format!("CREATE TRIGGER r AFTER INSERT ON t BEGIN SELECT {call}; END");
-        let view = format!("CREATE VIEW v AS SELECT {call}");
-        let check = format!("ALTER TABLE t ADD COLUMN y CHECK (x < 3 OR {call})");
+        let check = format!("CREATE TABLE u (x CHECK ({call}))");
         for sql in [
             &[&*format!("SELECT {call}")][..],
             &[&default, "INSERT INTO u DEFAULT VALUES"],
             &[&trigger, insert],
-            &[&view, "SELECT * FROM v"],
-            &[&check, insert],
+            &[&check, "INSERT INTO u VALUES (1)"],
         ] {
             fixture.assert_rejected(sql, "() is not allowed");
         }
@@ -249,6 +241,8 @@ fn other_sources_of_divergence_are_rejected() {
         "CREATE TABLE u AS SELECT 1 a, 1 a, 1 a, 1 a, 1 a, 1 a",
         "CREATE TABLE u (id INTEGER PRIMARY KEY AUTOINCREMENT)",
         "CREATE TEMP TABLE u (x)",
+        "ALTER TABLE t ADD CHECK (random() > 0)",
+        "SELECT json_array(1)",
         "CREATE VIRTUAL TABLE u USING fts5 (x)",
         "PRAGMA user_version = 0",
         "SELECT * FROM pragma_database_list",
@@ -285,6 +279,28 @@ fn limits_end_large_requests() {
 }
 
 #[test]
+fn deep_nesting_does_not_overflow_the_stack() {
+    let mut fixture = Fixture::new();
+    let unions = " UNION ALL SELECT 1".repeat(450);
+    let tables = (1..40).map(|n| format!(", c{n} AS (SELECT * FROM c{}{unions})", n - 1));
+    let tables: String = tables.collect();
+    let select = format!("WITH c0 AS (SELECT 1) {tables} SELECT count(*) FROM c39");
+    fixture.assert_rejected(&[&select], "too long");
+
+    let sum = "+1".repeat(60);
+    let columns = (1..60).map(|n| format!(", c{n} AS (c{}{sum})", n - 1));
+    let create = format!("CREATE TABLE g (c0{})", columns.collect::<String>());
+    fixture.assert_rejected(&[&create], "too large");
+
+    let tables = (1..350).map(|n| format!(",c{n} AS(SELECT*FROM c{})", n - 1));
+    let select = format!(
+        "WITH c0 AS (SELECT 1){} SELECT * FROM c349",
+        tables.collect::<String>()
+    );
+    fixture.assert_rejected(&[&select], "too deep");
+}
+
+#[test]
 fn queries_cannot_write() {
     let fixture = Fixture::new();
     for sql in ["DELETE FROM t RETURNING x", "DROP TABLE t", "COMMIT"] {
@@ -305,6 +321,9 @@ fn applied_index_survives_a_restart_but_not_a_restore() {
     database
         .apply(statements(&["DELETE FROM t"]), &context)
         .unwrap()
+        .unwrap();
+    database
+        .commit(LogId::new(index, 1), &LibraryState::default())
         .unwrap();
     let mut snapshot = Vec::new();
     database
@@ -340,7 +359,7 @@ fn corruption_is_not_a_response() {
     assert_eq!(error.unwrap_err().kind(), ErrorKind::InvalidData);
 
     drop(database);
-    fs::remove_file(path).unwrap();
+    fs::write(path, "").unwrap();
     assert_eq!(
         Database::open(dir.path()).unwrap_err().kind(),
         ErrorKind::InvalidData

@@ -20,6 +20,9 @@
 //! curl 127.0.0.1:8503/keys/color   # red
 //! ```
 //!
+//! `member add` reports that it waits for the replica, which joins at once because it is already
+//! running. `status` checks the cluster, if `--endpoints` lists all three, separated by commas.
+//!
 //! Kill any replica, and the other two continue. Restart it, and it catches up, even if you have
 //! deleted its directory.
 
@@ -84,7 +87,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 async fn serve(dir: PathBuf, id: u64, address: &str) -> Result<(), Box<dyn Error>> {
-    let listener = tokio::net::TcpListener::bind(address).await?;
+    let listener = tokio::net::TcpListener::bind(address).await;
+    let listener = listener.map_err(|error| format!("cannot listen on {address}: {error}"))?;
     let builder = Replica::builder(id).idle(address).import().data_dir(dir);
     let builder = builder.cluster(transport::Http::default());
     // A token would not protect this port, because the transport has no authentication either.

@@ -9,8 +9,9 @@
 //! cargo run --example log -- 3
 //! ```
 //!
-//! A producer has a name, and numbers its batches from 1. A batch has one record per line, and at
-//! most 2 MiB. The response is the offset of its first record. Send requests to any replica:
+//! A producer has a name, and numbers its batches from 1. A batch is at most 2 MiB of UTF-8, with
+//! one record per line. The response is the offset of its first record. Offsets start at 0, but
+//! are not consecutive. Send requests to any replica:
 //!
 //! ```sh
 //! curl 127.0.0.1:8401/producers/web/1 --data-binary $'started\nlistening'
@@ -20,6 +21,7 @@
 //!
 //! A producer repeats a batch until it succeeds, and only then sends the next one, so each batch
 //! is stored exactly once and in order. Any other batch gets status 409 and the expected number.
+//! Use stable names, because the log remembers up to 1,000 producers forever.
 //!
 //! A reader follows the log by passing `next` to its next request. At the end of the log, the
 //! request waits up to ten seconds for new records. The log retains at least its last 1 GiB. If
@@ -32,7 +34,7 @@
 //! Kill any replica, and the other two continue. Restart it, and it catches up, even if you have
 //! deleted its directory.
 //!
-//! The API has no authentication, so it listens only on loopback.
+//! There is no authentication, so it listens only on loopback, with Raft on ports 7401 to 7403.
 
 mod segment;
 mod store;
@@ -65,7 +67,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         return Err("usage: log 1|2|3".into());
     };
 
-    let listener = TcpListener::bind(format!("127.0.0.1:840{id}")).await?;
+    let address = format!("127.0.0.1:840{id}");
+    let listener = TcpListener::bind(&address).await;
+    let listener = listener.map_err(|error| format!("cannot listen on {address}: {error}"))?;
     let replica = Replica::builder(id)
         .members([1, 2, 3].map(|id| (id, format!("127.0.0.1:740{id}"))))
         .data_dir(format!("log-{id}"))
@@ -75,7 +79,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .route("/records/{offset}", get(follow))
         .route("/retention", put(set_retention))
         .with_state(replica.clone());
-    println!("replica {id} serves http://{}", listener.local_addr()?);
+    println!("replica {id} serves http://{address}");
     axum::serve(listener, routes)
         .with_graceful_shutdown(shutdown_signal(replica.clone())?)
         .await?;

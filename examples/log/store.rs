@@ -161,7 +161,7 @@ impl Log {
             None if self.state.producers.len() >= PRODUCERS_MAX => Rejection::TooManyProducers,
             _ => {
                 let offset = self.end();
-                self.write(&lines.lines().map(encode).collect::<String>())?;
+                self.write(&lines.split_terminator('\n').map(encode).collect::<String>())?;
                 self.state.producers.insert(
                     producer,
                     LastBatch {

@@ -12,7 +12,8 @@
 //!
 //! Register a service through any replica, look it up, and watch for the next change. A
 //! registration expires after a minute unless it is repeated, and the leader removes it as soon as
-//! nothing listens at its address. Here, the service is a web server:
+//! nothing listens at its address. The response is `false` for a new name, and `true` for a
+//! renewal. Here, the service is a web server:
 //!
 //! ```sh
 //! python3 -m http.server --bind 127.0.0.1 8080 &
@@ -181,7 +182,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .route("/{name}", get(lookup))
         .route("/watch/{seen}", get(watch))
         .with_state(replica.clone());
-    let listener = TcpListener::bind(setting("HTTP_LISTEN", &local(8000))).await?;
+    let listener = TcpListener::bind(setting("HTTP_LISTEN", &local(8000))).await;
+    let listener = listener.map_err(|error| format!("cannot listen for HTTP: {error}"))?;
     println!("replica {id} serves http://{}", listener.local_addr()?);
     let shutdown = shutdown_signal(replica.clone())?;
     axum::serve(listener, routes)
