@@ -10,13 +10,13 @@ use tokio::time::sleep;
 use crate::{Command, Registry, execute, lookup, watch};
 
 fn register(port: u16) -> Json<Command> {
-    let name = "web".into();
+    let name = port.to_string();
     let address = SocketAddr::from(([127, 0, 0, 1], port));
     Json(Command::Register { name, address })
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_see_the_last_registration_under_random_faults() {
+async fn clients_see_each_registration_under_random_faults() {
     let test = Test::new(App::new(Registry::default)).seeds(1..=5);
     test.run(async |cluster| {
         cluster.inject_faults();
@@ -30,7 +30,8 @@ async fn clients_see_the_last_registration_under_random_faults() {
             {
                 continue;
             }
-            if let Ok(Json(address)) = lookup(State(cluster.any().await), Path("web".into())).await
+            if let Ok(Json(address)) =
+                lookup(State(cluster.any().await), Path(port.to_string())).await
             {
                 assert_eq!(address.map(|address| address.port()), Some(port));
             }
@@ -38,7 +39,7 @@ async fn clients_see_the_last_registration_under_random_faults() {
                 watch(State(cluster.any().await), Path(seen)).await
             {
                 assert!(version > seen);
-                assert_eq!(services["web"].port(), port);
+                assert_eq!(services[&port.to_string()].port(), port);
                 seen = version;
                 checked += 1;
             }
