@@ -45,7 +45,7 @@ stop_if_failed() {
 
 # Makes a test fail if it lacks a prerequisite, unless this user lacks the necessary privileges.
 forbid_skipped_tests() {
-  if apps/system/has-privileges; then export LITTLE_RAFT_SKIP_NOTHING=1; fi
+  if server/system/has-privileges; then export LITTLE_RAFT_SKIP_NOTHING=1; fi
 }
 
 print_times() {

@@ -5,7 +5,7 @@ body:
   - type: markdown
     attributes:
       value: |
-        **Do you need to recover data?** First read [Disaster recovery](../blob/HEAD/apps/docs/disaster-recovery.md). Do not modify or delete any files.
+        **Do you need to recover data?** First read [Disaster recovery](../blob/HEAD/server/docs/disaster-recovery.md). Do not modify or delete any files.
         **Is this a security vulnerability?** Please report it [privately](../security/policy).
   - type: textarea
     id: happened
@@ -31,7 +31,7 @@ body:
     id: part
     attributes:
       label: Component
-      options: [The library, The server, Another program in apps/]
+      options: [The library, The server]
     validations:
       required: true
   - type: textarea

@@ -22,25 +22,18 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - name: Check that the tag matches the version
-        run: |
-          for crate in apps/{server,sql,jobs,logs}; do
-            test "v$(cd "$crate" && cargo pkgid | sed 's/.*[@#]//')" = "$GITHUB_REF_NAME"
-          done
+        working-directory: server
+        run: test "v$(cargo pkgid | sed 's/.*[@#]//')" = "$GITHUB_REF_NAME"
       - run: sudo apt-get update && sudo apt-get install -y musl-tools ca-certificates
       - run: rustup target add ${{ matrix.target }}
       - run: cargo build --profile dist --locked --target ${{ matrix.target }}
-        working-directory: apps
+        working-directory: server
       - name: Build the packages
-        env:
-          DIST: apps/target/${{ matrix.target }}/dist
-        run: |
-          for binary in "$DIST"/little-raft{,-sql,-jobs,-logs}; do
-            apps/packaging/build "$binary" packages
-          done
+        run: server/packaging/build server/target/${{ matrix.target }}/dist/little-raft packages
       - name: Test the packages
         run: |
-          for package in packages/*.deb; do sudo apps/system/packages/service "$package"; done
-          for image in packages/*-image.tar; do sudo unshare --net apps/system/packages/image.py "$image"; done
+          sudo server/system/packages/service packages/*.deb
+          sudo unshare --net server/system/packages/image.py packages/*-image.tar
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.target }}
@@ -78,13 +71,11 @@ jobs:
         run: |
           version=${GITHUB_REF_NAME#v}
           docker login ghcr.io -u "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
-          for suffix in "" -sql -jobs -logs; do
-            image=ghcr.io/${GITHUB_REPOSITORY,,}$suffix
-            for architecture in amd64 arm64; do
-              skopeo copy "oci-archive:packages/little-raft$suffix-$version-linux-$architecture-image.tar" "docker://$image:$version-$architecture"
-            done
-            docker buildx imagetools create -t "$image:$version" "$image:$version-amd64" "$image:$version-arm64"
+          image=ghcr.io/${GITHUB_REPOSITORY,,}
+          for architecture in amd64 arm64; do
+            skopeo copy "oci-archive:packages/little-raft-$version-linux-$architecture-image.tar" "docker://$image:$version-$architecture"
           done
+          docker buildx imagetools create -t "$image:$version" "$image:$version-amd64" "$image:$version-arm64"
       - name: Publish the crates
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}

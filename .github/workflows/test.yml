@@ -39,8 +39,8 @@ jobs:
       - uses: actions/checkout@v4
       - run: cargo test --workspace
       - run: cargo test --workspace --test machines
-      - run: apps/run-tests
-      - run: apps/run-tests --test load
+      - run: server/run-tests
+      - run: server/run-tests --test load
 
   windows:
     runs-on: windows-2025

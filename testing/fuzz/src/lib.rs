@@ -1,4 +1,4 @@
-//! Shared code of the fuzz targets in `fuzz_targets` and `apps/server/fuzz`.
+//! Shared code of the fuzz targets in `fuzz_targets` and `server/fuzz`.
 //!
 //! No external input may cause a panic or a disproportionate allocation. `testing/README.md`
 //! explains how to run the targets.

@@ -6,9 +6,9 @@
 //! end on a majority of the hosts, and then on all of them. Each time, the cluster must make
 //! progress.
 //!
-//! This crate tests the library and, with [`Simulation`], the state machines of our programs. It is
-//! not published. Applications use the test cluster of `littleraft-testing`, which has the same
-//! host, network and disk.
+//! This crate tests the library and, with [`Simulation`], the server's state machine. It is not
+//! published. Applications use the test cluster of `littleraft-testing`, which has the same host,
+//! network and disk.
 //!
 //! To read the source, start with `scenarios/mod.rs`, which lists the phases of a run. Then follow
 //! an event through `driver.rs`, `world/scheduling.rs` and `world/steps.rs`. A new random fault

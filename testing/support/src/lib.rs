@@ -1,4 +1,4 @@
-//! Helpers that the tests of the library and of the apps share.
+//! Helpers that the tests of the library and of the server share.
 //!
 //! Without the feature `disk`, this crate depends on no other crate of the repository. Declare it
 //! as a dev-dependency without a version, which Cargo omits when it publishes.

@@ -24,7 +24,7 @@ fn test_functions(code: &str) -> Vec<&str> {
 
 /// Returns the names of all test functions and scenarios.
 fn tests() -> BTreeSet<String> {
-    let code = sources(&["library", "demo", "testing", "apps"], "rs");
+    let code = sources(&["library", "demo", "testing", "server"], "rs");
     let functions = test_functions(&code).into_iter().map(str::to_owned);
     let scripts = files("library/core/tests/scenarios", "txt");
     let scripts = scripts.iter().filter_map(|path| path.file_stem()?.to_str());

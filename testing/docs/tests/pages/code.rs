@@ -2,13 +2,8 @@
 
 use crate::repository::{documents, read, sources};
 
-/// The samples that are run from the document itself, by `check-service-tutorial` and
-/// `apps/run-tests clients`.
-const EXECUTED: [(&str, &str); 3] = [
-    ("library/littleraft/guide/service.md", "rust"),
-    ("apps/jobs/README.md", "python"),
-    ("apps/sql/README.md", "js"),
-];
+/// The samples that `check-service-tutorial` runs from the document itself.
+const EXECUTED: (&str, &str) = ("library/littleraft/guide/service.md", "rust");
 
 #[test]
 fn readmes_contain_the_counter_example() {
@@ -57,17 +52,14 @@ fn code_samples_come_from_examples_or_doctests() {
     let mut count = 0;
     let mut unmatched = Vec::new();
     for (language, extension) in [("rust", "rs"), ("python", "py"), ("go", "go"), ("js", "js")] {
-        let mut examples = sources(
-            &["examples", "apps/system/clients/recipes"],
-            extension,
-        );
+        let mut examples = sources(&["examples", "server/system/clients/recipes"], extension);
         if language == "rust" {
             examples += &doc_comments();
         }
         let examples = without_indentation(&examples);
         for path in documents()
             .iter()
-            .filter(|path| !EXECUTED.contains(&(path.as_str(), language)))
+            .filter(|path| (path.as_str(), language) != EXECUTED)
         {
             for code in code_blocks(&read(path), language) {
                 if !examples.contains(&without_indentation(code)) {

@@ -1,19 +1,19 @@
-//! Checks `apps/docs/troubleshooting.md` against the sources: it must explain every fatal error of
-//! the server, and quote only messages that exist.
+//! Checks `server/docs/troubleshooting.md` against the sources: it must explain every fatal error
+//! of the server, and quote only messages that exist.
 
 use std::path::Path;
 
 use crate::repository::{files, read};
 
-const ERROR_REFERENCE: &str = "apps/docs/troubleshooting.md";
+const ERROR_REFERENCE: &str = "server/docs/troubleshooting.md";
 
 /// The error types that can terminate the server or prevent its start, by source file.
 const FATAL_ERROR_TYPES: &[(&str, &[&str])] = &[
-    ("apps/server/src/config/error.rs", &["ConfigError"]),
-    ("apps/server/src/serve/error.rs", &["ServeError"]),
-    ("apps/server/src/api/tokens/jwt.rs", &["JwtError"]),
-    ("apps/server/src/data_dir.rs", &["DirError"]),
-    ("apps/server/src/store/error.rs", &["StoreError"]),
+    ("server/src/config/error.rs", &["ConfigError"]),
+    ("server/src/serve/error.rs", &["ServeError"]),
+    ("server/src/api/tokens/jwt.rs", &["JwtError"]),
+    ("server/src/data_dir.rs", &["DirError"]),
+    ("server/src/store/error.rs", &["StoreError"]),
     (
         "library/littleraft/src/error/mod.rs",
         &["StorageError", "StopReason"],
@@ -108,9 +108,8 @@ fn to_format_string(message: &str) -> String {
 /// Returns the concatenated sources of the server and its dependencies in this workspace.
 fn server_sources() -> String {
     let crates = [
-        "apps/server",
-        "apps/server/cli",
-        "apps/common",
+        "server",
+        "server/cli",
         "library/littleraft",
         "library/core",
         "library/tools",
