@@ -317,7 +317,13 @@ fn restore_without_the_cluster_token_is_reported() {
 #[test]
 fn offline_commands_as_root_preserve_ownership() {
     const OWNER: &str = "65534";
-    let (one, _dir, file) = save_backup_and_kill();
+    let mut servers = Server::three();
+    let dir = temp_dir();
+    let file = dir.path().join("copy").display().to_string();
+    retry(&servers[0].client_url, &["put", "key", "value"]);
+    retry(&servers[0].client_url, &["snapshot", "save", &file]);
+    servers.iter_mut().for_each(Server::kill);
+    let one = servers.remove(0);
     let data_dir = one.flag("--data-dir");
     let mut chown = Command::new("chown");
     chown.args(["-R", OWNER]).arg(one.dir.path());
