@@ -58,10 +58,6 @@ pub struct Replica {
     /// The metrics for the last second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub figures: Option<ReplicaMetrics>,
-    /// The time up to which the archive is complete. Set only if this replica writes an archive and
-    /// that archive is lagging.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub archive_behind_since: Option<f64>,
 }
 
 /// The server states (Raft, Figure 4), plus the pre-vote phase.

@@ -40,7 +40,6 @@ function problemsOf(frame, leader) {
   const members = frame.replicas.filter(({ part, condition }) => part !== 'none' && condition !== 'unknown');
   return members.flatMap(replica => {
     if (replica.condition !== 'runs') return [{ replica, kind: replica.condition }];
-    if (replica.archive_behind_since) return [{ replica, kind: 'archive', since: replica.archive_behind_since }];
     const follower = leader?.followers?.find(({ id }) => id === replica.id);
     if (follower?.gets_snapshot) return [{ replica, kind: 'snapshot' }];
     const behind = follower ? behindLeader(leader, follower) : 0;

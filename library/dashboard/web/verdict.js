@@ -32,8 +32,8 @@ export function Verdict({ health, lost, now }) {
     </div>`;
 }
 
-const problemText = ({ replica, kind, behind, since }, words) =>
-  words.problem[kind](replica.name, kind === 'behind' ? number(behind) : clock(since ?? replica.since));
+const problemText = ({ replica, kind, behind }, words) =>
+  words.problem[kind](replica.name, kind === 'behind' ? number(behind) : clock(replica.since));
 
 /**
  * Shows whether a majority remains after each number of failures, and highlights the current row.

@@ -42,7 +42,6 @@ const en = {
     down: (name, since) => `${subject(name)} has been down since ${since}.`,
     behind: (name, entries) => `${subject(name)} is ${entries} entries behind the leader.`,
     snapshot: name => `${subject(name)} is receiving a snapshot because the leader has compacted the entries it needs.`,
-    archive: (name, since) => `${subject(name)} has not archived any entries since ${since}. See its log for the cause.`,
   },
 
   majorityTitle: (all, spare) => (spare ? `Why ${all} replicas tolerate ${spare} ${failures(spare)}, but not ${spare + 1}` : `Why ${all === 1 ? 'one replica' : `${all} replicas`} cannot tolerate a failure`),
@@ -150,7 +149,6 @@ const zh = {
     down: (name, since) => `${fuben(name)} 从 ${since} 起停机。`,
     behind: (name, entries) => `${fuben(name)} 比领导者落后 ${entries} 条日志。`,
     snapshot: name => `${fuben(name)} 正在接收快照：它缺少的日志，领导者已经没有了。`,
-    archive: (name, since) => `${fuben(name)} 从 ${since} 起没有归档任何内容，原因见它的运行日志。`,
   },
 
   majorityTitle: (all, spare) => (spare ? `为什么 ${all} 个副本可以坏 ${spare} 个，不能坏 ${spare + 1} 个` : `为什么 ${all} 个副本一个也不能坏`),

@@ -72,7 +72,6 @@
 //!
 //! - `littleraft-dashboard`: a web dashboard for any replica.
 //! - `littleraft-tools`: offline tools, such as quorum-loss recovery.
-//! - `littleraft-archive`: continuous archiving and point-in-time recovery.
 //! - `littleraft-testing`: a test cluster on virtual time, and conformance checks.
 //!
 //! # Reading the source

@@ -8,15 +8,11 @@ use parking_lot::Mutex;
 /// epoch. The result is strictly increasing, even if the system clock goes backward.
 pub fn now() -> f64 {
     static LAST: Mutex<f64> = Mutex::new(0.0);
-    let time = timestamp(SystemTime::now());
+    let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+    let time = millis(since_epoch.unwrap_or_default());
     let mut last = LAST.lock();
     *last = time.max(*last + 0.001);
     *last
-}
-
-pub fn timestamp(time: SystemTime) -> f64 {
-    let since_epoch = time.duration_since(SystemTime::UNIX_EPOCH);
-    millis(since_epoch.unwrap_or_default())
 }
 
 pub fn millis(duration: Duration) -> f64 {

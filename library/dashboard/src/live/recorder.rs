@@ -8,7 +8,7 @@ use std::mem::take;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::thread;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use axum::body::Body;
 use futures_util::{Stream, StreamExt, stream};
@@ -18,7 +18,7 @@ use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, Status};
 use parking_lot::Mutex;
 
-use super::clock::{now, timestamp};
+use super::clock::now;
 use super::events::page_event;
 use super::feed::Feed;
 use super::report::{Report, now_micros};
@@ -48,7 +48,6 @@ impl std::fmt::Debug for Recorder {
 struct Shared {
     reports: Feed<Report>,
     queued: Mutex<Queued>,
-    archive_behind_since: Mutex<Option<SystemTime>>,
 }
 
 /// The observations since the last sample.
@@ -65,7 +64,6 @@ impl Default for Recorder {
         Self(Arc::new(Shared {
             reports: Feed::new(HISTORY_MAX),
             queued: Mutex::default(),
-            archive_behind_since: Mutex::default(),
         }))
     }
 }
@@ -90,11 +88,6 @@ impl Recorder {
                 let _ = waker.try_send(());
             }
         })
-    }
-
-    /// Shows that the replica's archive has been lagging since the given time, or is up to date.
-    pub fn set_archive_lag(&self, behind_since: Option<SystemTime>) {
-        *self.0.archive_behind_since.lock() = behind_since;
     }
 
     /// Returns the body of the `reports` endpoint, which [`Peers::open`](crate::Peers::open) reads
@@ -145,8 +138,6 @@ impl Shared {
             if has_events || self.reports.has_subscribers() {
                 let mut report = Report::new(run, &status, with_replica(events, status.id));
                 report.replica.figures = figures;
-                report.replica.archive_behind_since =
-                    self.archive_behind_since.lock().map(timestamp);
                 self.reports.publish(report, has_events);
             }
             if has_stopped {

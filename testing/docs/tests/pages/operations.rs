@@ -113,7 +113,6 @@ fn server_sources() -> String {
         "library/littleraft",
         "library/core",
         "library/tools",
-        "library/archive",
         "library/wal",
         "library/net",
     ];

@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::repository::{files, read, root};
 
 /// The directories in `library` that a user of the library does not compile.
-const OPTIONAL: [&str; 5] = ["admin", "archive", "dashboard", "testing", "tools"];
+const OPTIONAL: [&str; 4] = ["admin", "dashboard", "testing", "tools"];
 
 /// The parts of a path that identify tests, examples and benchmarks.
 const EXCLUDED: [&str; 6] = [
