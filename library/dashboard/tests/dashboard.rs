@@ -121,18 +121,13 @@ fn dashboards_of_peers_are_merged() {
 
 #[test]
 fn joining_replica_is_shown_without_the_reason() {
-    let cluster = Cluster::new(1);
+    let cluster = Cluster::new(2);
     let address = free_address();
-    let is_ready = Arc::new(AtomicBool::new(false));
-    let flag = Arc::clone(&is_ready);
-    let builder = cluster.builder(1).before_bootstrap(move || {
-        let is_ready = flag.load(Ordering::Relaxed);
-        is_ready.then_some(()).ok_or("a secret".into())
-    });
-    let builder = serve(Dashboard::new(), builder, address);
-    let _replica = builder.start(Fragile::default).unwrap();
+    let first = cluster.serve(1, Dashboard::new(), address);
+    let status = first.status_when(|status| status.joining.is_some()).wait();
+    let reason = status.unwrap().joining.unwrap().to_string();
     let mut frames = frames(address, "/frames")
-        .inspect(|frame| assert!(!format!("{frame:?}").contains("secret"), "{frame:?}"));
+        .inspect(|frame| assert!(!format!("{frame:?}").contains(&reason), "{frame:?}"));
     let shows = |frame: &Frame, condition| {
         frame
             .replicas
@@ -141,7 +136,7 @@ fn joining_replica_is_shown_without_the_reason() {
     };
     // The event is the warning that contains the reason.
     assert!(frames.any(|frame| shows(&frame, Condition::Joining) && !frame.events.is_empty()));
-    is_ready.store(true, Ordering::Relaxed);
+    let _second = cluster.builder(2).start(Fragile::default).unwrap();
     assert!(frames.any(|frame| shows(&frame, Condition::Runs)));
 }
 

@@ -218,7 +218,6 @@ impl<M: RawStateMachine> Builder<M> {
             imports: self.imports,
             // The state shares one entry with the first membership.
             max_initial_state_bytes: max_message_bytes / 2,
-            check: self.bootstrap_check.clone(),
         }
     }
 }

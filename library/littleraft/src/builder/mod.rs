@@ -12,7 +12,7 @@ use littleraft_wal::{Disk, RealDisk};
 use crate::config::Config;
 use crate::error::StartError;
 use crate::host::process::VirtualProcess;
-use crate::join::{BootstrapCheck, Mode};
+use crate::join::Mode;
 use crate::membership::{MemberRules, bad_address, to_members};
 use crate::replica::{Replica, WeakReplica};
 use crate::state_machine::raw::{DurableStateMachine, InMemory, Kind, RawStateMachine};
@@ -47,7 +47,6 @@ pub struct Builder<M: RawStateMachine> {
     join_at: Vec<String>,
     /// The advertised address, which may differ from the one in the membership.
     address: Option<String>,
-    bootstrap_check: Option<BootstrapCheck>,
     config: Config,
     data_dir: Option<PathBuf>,
     state_dir: Option<PathBuf>,
@@ -78,7 +77,6 @@ impl<M: RawStateMachine> Builder<M> {
             mode: Mode::Bootstrap,
             join_at: Vec::new(),
             address: None,
-            bootstrap_check: None,
             config: Config::default(),
             data_dir: None,
             state_dir: None,
@@ -268,20 +266,6 @@ impl<M: RawStateMachine> Builder<M> {
     /// Sets the limits and other rarely changed settings, replacing any earlier [`Config`].
     pub fn config(mut self, config: Config) -> Self {
         self.config = config;
-        self
-    }
-
-    /// Calls `check` before this replica takes part in bootstrapping a new cluster, for example to
-    /// verify that no backup should be restored instead.
-    ///
-    /// While `check` fails, the replica logs the error, and retries every second. The check is
-    /// skipped if the replica has a cluster, is joining, or was restored. The replica can neither
-    /// join nor stop during a call, so `check` needs a timeout.
-    pub fn before_bootstrap(
-        mut self,
-        check: impl Fn() -> Result<(), String> + Send + Sync + 'static,
-    ) -> Self {
-        self.bootstrap_check = Some(Arc::new(check));
         self
     }
 

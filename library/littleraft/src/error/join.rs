@@ -67,9 +67,6 @@ pub enum JoinError {
     /// The state machine has data from outside the cluster, and this replica cannot import it.
     #[error("{}", StartError::ExistingState)]
     ExistingState,
-    /// The application's check before a bootstrap has failed, for this reason.
-    #[error("not bootstrapping a new cluster, because {0}")]
-    Check(String),
     /// A repair waits for the end of the backoff after the previous one.
     #[error("the previous repair was less than a minute ago")]
     Backoff,

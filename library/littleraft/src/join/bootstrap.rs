@@ -18,10 +18,7 @@ use super::joiner::{Data, Joiner, PEERS_MAX};
 use super::settings::{Mode, Settings};
 use crate::error::JoinError;
 use crate::identity::{is_local, is_same_address, is_valid_address, settings_hash};
-use crate::time::SECOND;
 
-/// How long the result of the application's check is reused.
-const CHECK_LIFETIME: u64 = SECOND;
 const PING_INTERVAL: u64 = crate::time::PING_INTERVAL.as_nanos() as u64;
 /// How long a sole initial member waits for a ping, and how long a ping blocks a bootstrap.
 const SOLE_MEMBER_DELAY: u64 = 2 * PING_INTERVAL;
@@ -34,17 +31,10 @@ pub(super) struct Bootstrap {
     pub(super) token_hash: Option<u64>,
     /// Whether the members came from a peer. They are not passed on, so that they can be corrected.
     is_adopted: bool,
-    checked: Option<Checked>,
     /// The time and the source of the latest ping from a cluster with the same settings.
     existing: Option<(u64, String)>,
     /// The time of the first attempt at a bootstrap.
     started_at: Option<u64>,
-}
-
-/// The last result of the application's check.
-struct Checked {
-    result: Result<(), String>,
-    expires_at: Option<u64>,
 }
 
 impl Bootstrap {
@@ -61,7 +51,6 @@ impl Bootstrap {
             members,
             token_hash,
             is_adopted: false,
-            checked: None,
             existing: None,
             started_at: None,
         }
@@ -111,13 +100,6 @@ impl Joiner {
             self.bootstrap.members = members;
             self.bootstrap.is_adopted = false;
         }
-    }
-
-    /// Discards the cached result of the application's check once it has expired. The check may
-    /// block, so the lifetime starts at the first call of this method after the check.
-    pub(crate) fn expire_check(&mut self, now: u64) {
-        let checked = &mut self.bootstrap.checked;
-        checked.take_if(|check| now >= *check.expires_at.get_or_insert(now + CHECK_LIFETIME));
     }
 
     /// Returns whether this replica's state may become the initial state of a cluster.
@@ -286,15 +268,7 @@ impl Joiner {
         if !former.is_empty() {
             return Err(JoinError::FormerMembers(former, self.former.file.clone()));
         }
-        self.bootstrap.check_pings(now)?;
-        let Some(check) = &self.settings.check else {
-            return Ok(());
-        };
-        let checked = self.bootstrap.checked.get_or_insert_with(|| Checked {
-            result: check(),
-            expires_at: None,
-        });
-        checked.result.clone().map_err(JoinError::Check)
+        self.bootstrap.check_pings(now)
     }
 
     /// Identifies the backup or the import that this replica expects the cluster to start with.

@@ -241,10 +241,6 @@ impl Joiner {
             }
             (Some(Ok(first)), _) => return Ok(Decision::Founded(first)),
             (_, Some((by, reason))) if reason.is_permanent() => JoinError::Rejected { by, reason },
-            // The check's message may advise a restore, which is wrong if that peer has the data.
-            (Some(Err(JoinError::Check(_))), Some((by, reason))) => {
-                JoinError::Rejected { by, reason }
-            }
             (Some(Err(error)), _) => error,
             (None, Some((by, reason))) => JoinError::Rejected { by, reason },
             (None, None) => self.no_member(),

@@ -27,4 +27,4 @@ mod settings;
 mod tests;
 
 pub(crate) use self::joiner::{Admission, Data, Decision, Joiner};
-pub(crate) use self::settings::{BootstrapCheck, Mode, Settings};
+pub(crate) use self::settings::{Mode, Settings};

@@ -1,14 +1,9 @@
 //! The settings with which a replica finds its cluster.
 
-use std::sync::Arc;
-
 use littleraft_core::{Member, MemberId, Membership, ReplicaId};
 
 use crate::error::StartError;
 use crate::identity::{address_hash, is_same_address, settings_hash, token_hash};
-
-/// Returns the reason why no new cluster may be bootstrapped, if there is one.
-pub(crate) type BootstrapCheck = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// The settings with which a replica finds its cluster.
 #[derive(Clone)]
@@ -31,8 +26,6 @@ pub(crate) struct Settings {
     pub imports: bool,
     /// The size limit of an initial state that is not imported, in bytes.
     pub max_initial_state_bytes: usize,
-    /// The application's condition for bootstrapping a new cluster.
-    pub check: Option<BootstrapCheck>,
 }
 
 /// What a replica may do if no cluster lists it.

@@ -91,10 +91,6 @@ impl<M: RawStateMachine> Lifecycle<M> {
         machine: Option<&M>,
     ) -> Result<Decision, StartError> {
         self.env.settings.check_cluster(joiner.cluster())?;
-        if self.env.settings.check.is_some() {
-            // The application's check may block, which `Builder::start` must not.
-            self.env.signals.opened.set(Ok(()));
-        }
         let mut transport_error = None;
         let mut log_at = self.env.host.after(LOG_DELAY);
         loop {
@@ -152,7 +148,6 @@ impl<M: RawStateMachine> Lifecycle<M> {
         }
         let incoming = incoming.take_all();
         let now = host.monotonic();
-        joiner.expire_check(now);
         for (incoming, _permit) in incoming {
             match incoming {
                 Incoming::Message(message) => {

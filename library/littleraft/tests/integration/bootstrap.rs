@@ -1,8 +1,5 @@
 //! How the initial members create a cluster, and when they must not.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use littleraft::Builder;
 use littleraft::error::{JoinError, JoinRejection, ProposeError, ReadError, Unavailable};
 use littleraft::request::ProposeOptions;
@@ -69,27 +66,6 @@ fn equivalent_address_spellings_are_accepted() {
     await_joined(&third);
     stop([first]);
     assert_eq!(commands(&hosts.start(respelled(1))), ["together"]);
-}
-
-#[test]
-fn bootstrap_waits_for_the_before_bootstrap_check_of_every_member() {
-    let hosts = Hosts::new();
-    let is_ready = Arc::new(AtomicBool::new(false));
-    let flag = is_ready.clone();
-    let reason = "a backup exists";
-    let check = move || {
-        if flag.load(Ordering::SeqCst) {
-            Ok(())
-        } else {
-            Err(reason.into())
-        }
-    };
-    let first = hosts.start(hosts.initial(1, 2));
-    let second = hosts.start(hosts.initial(2, 2).before_bootstrap(check));
-    await_rejection(&first, &JoinRejection::NotReady);
-    await_joining(&second, &JoinError::Check(reason.into()));
-    is_ready.store(true, Ordering::SeqCst);
-    await_joined(&second);
 }
 
 #[test]

@@ -1,8 +1,5 @@
 //! Clusters that have grown from one initial member, which has nobody to consult after a disk loss.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use littleraft::Replica;
 use littleraft::error::{JoinError, StartError, StopReason};
 use littleraft::membership::MemberChange;
@@ -130,7 +127,7 @@ fn duplicate_stops_if_its_first_member_is_added_again() {
 
 #[test]
 fn import_waits_until_the_old_members_have_stopped() {
-    let hosts = Hosts::new();
+    let hosts = Hosts::remote();
     grow_and_stop(&hosts);
     hosts.wipe(1);
     let old = start_others(&hosts);
@@ -139,20 +136,8 @@ fn import_waits_until_the_old_members_have_stopped() {
         commands: vec!["backup".into()],
         ..Journal::default()
     };
-    // The check stands in for the wait for pings, which it skips at a plain name.
-    let is_pinged = Arc::new(AtomicBool::new(false));
-    let flag = is_pinged.clone();
-    let check = move || {
-        if flag.load(Ordering::SeqCst) {
-            Ok(())
-        } else {
-            Err(String::new())
-        }
-    };
-    let builder = hosts.initial(1, 1).import().before_bootstrap(check);
-    let first = hosts.track(builder.start(backup).unwrap());
+    let first = hosts.track(hosts.initial(1, 1).import().start(backup).unwrap());
     hosts.await_report(1, "same settings is running");
-    is_pinged.store(true, Ordering::SeqCst);
     assert_eq!(old[0].status().members[0].replacement, None);
     stop(old);
     assert_eq!(commands(&first), ["backup"]);

@@ -3,8 +3,6 @@
 mod admission;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use littleraft_core::join::{JoinOutcome, JoinRejection, JoinReply};
 use littleraft_core::message::{Body, Ping};
@@ -52,7 +50,6 @@ fn settings(id: u64) -> Settings {
         cluster: None,
         imports: false,
         max_initial_state_bytes: usize::MAX,
-        check: None,
     }
 }
 
@@ -88,7 +85,6 @@ fn restored(id: u64, settings_hash: u64) -> Joiner {
 }
 
 fn poll(joiner: &mut Joiner, now: u64) -> Result<Membership, JoinError> {
-    joiner.expire_check(now);
     match joiner.poll(now)? {
         Decision::Admitted(admission) => Ok(admission.committed.membership),
         Decision::Founded(first) => Ok(first),
@@ -326,32 +322,6 @@ fn only_the_founder_imports_its_state() {
     assert_eq!(network.run(1), rejected(2, JoinRejection::NotReady));
     network.start(importer(2, Data::Empty));
     network.start(empty(3));
-    assert!(network.run(1).is_ok());
-}
-
-#[test]
-fn failing_check_blocks_a_bootstrap_but_not_a_restore() {
-    let has_backups = Arc::new(AtomicBool::new(true));
-    let checked = |data| {
-        let has_backups = has_backups.clone();
-        let check = move || {
-            if has_backups.load(Ordering::SeqCst) {
-                Err("the archive has backups".into())
-            } else {
-                Ok(())
-            }
-        };
-        joiner(3, data, |settings| settings.check = Some(Arc::new(check)))
-    };
-    let mut restore = Network::new([restored(1, 7), empty(2), checked(restored(3, 7).data)]);
-    assert!(restore.run(1).is_ok());
-    let mut network = Network::new([empty(1), empty(2), checked(Data::Empty)]);
-    assert_eq!(network.run(1), rejected(3, JoinRejection::NotReady));
-    assert_eq!(
-        network.run(3),
-        Err(JoinError::Check("the archive has backups".into()))
-    );
-    has_backups.store(false, Ordering::SeqCst);
     assert!(network.run(1).is_ok());
 }
 
