@@ -116,7 +116,7 @@ impl SnapshotPolicy {
         let position = base.position;
         let files = self.files.clone();
         let workers = self.workers.clone();
-        let started = state.snapshot(None).and_then(|view| {
+        let started = state.snapshot().and_then(|view| {
             self.workers.spawn(TaskKind::SaveSnapshot, async move || {
                 let result = files.save(&base, &mut workers.cancellation.wrap(view));
                 if result.is_ok() {

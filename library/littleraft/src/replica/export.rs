@@ -36,7 +36,7 @@ impl<M: RawStateMachine> Replica<M> {
     /// Returns an error if the state machine fails or the replica has stopped.
     pub fn export_snapshot(&self) -> Pending<ExportedSnapshot<M::Snapshot>, ReadError> {
         self.export(|applier| {
-            let full = applier.state.snapshot(None);
+            let full = applier.state.snapshot();
             let full = full
                 .map_err(|error| ReadError::Failed(format!("cannot take a snapshot: {error}")))?;
             let position = applier.state.position();

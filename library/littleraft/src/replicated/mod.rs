@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use littleraft_core::{Codec, Entry as LogEntry, EntryKind, LogId, ReplicaId, SnapshotMeta};
+use littleraft_core::{Codec, Entry as LogEntry, EntryKind, LogId, SnapshotMeta};
 
 use self::digests::{DigestCommand, DigestReport, Digests};
 use self::stream::FullSnapshot;
@@ -144,20 +144,14 @@ impl<M: RawStateMachine> Replicated<M> {
         self.at.clone()
     }
 
-    /// Returns a view of the whole state, which may be tailored to a `recipient`.
-    pub(crate) fn snapshot(
-        &self,
-        recipient: Option<ReplicaId>,
-    ) -> io::Result<FullSnapshot<M::Snapshot>> {
+    /// Returns a view of the whole state.
+    pub(crate) fn snapshot(&self) -> io::Result<FullSnapshot<M::Snapshot>> {
         if self.is_replaying() {
             return Err(io::Error::other("the log is still being replayed"));
         }
         // A durable state machine only opens a view, so a long call means that its disk is stalled.
         self.is_encoding.store(!self.is_durable, Ordering::Relaxed);
-        let view = contain_panic("snapshot", || match recipient {
-            Some(recipient) => M::Kind::snapshot_for(&self.machine, recipient),
-            None => self.machine.snapshot(),
-        });
+        let view = contain_panic("snapshot", || self.machine.snapshot());
         self.is_encoding.store(false, Ordering::Relaxed);
         Ok(FullSnapshot {
             sessions: self.sessions.to_bytes(),
@@ -554,7 +548,7 @@ mod tests {
         let mut other = new();
         one.apply(&command(1, 900)).expect("entry should apply");
         let mut stream = Vec::new();
-        let view = one.snapshot(None);
+        let view = one.snapshot();
         let written = view.and_then(|mut view| view.write_to(&mut stream));
         written.expect("writing to memory should succeed");
         let installed = other.install(&one.base(), io::Cursor::new(stream));

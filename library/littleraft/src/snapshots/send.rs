@@ -142,7 +142,7 @@ impl<M: RawStateMachine> SnapshotSender<M> {
                     }
                 }
             }
-            let view = applier.state.snapshot(Some(to.replica));
+            let view = applier.state.snapshot();
             // These are the only snapshots that a durable state machine takes.
             if applier.state.is_durable() {
                 let text = format!("cannot create a snapshot for {}; see the log", to.replica);

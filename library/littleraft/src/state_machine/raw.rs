@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use littleraft_core::{LeaderQuery, LogId, ReplicaId};
+use littleraft_core::{LeaderQuery, LogId};
 
 use super::context::Context;
 use super::encoding::Encoding;
@@ -208,17 +208,6 @@ pub trait DurableStateMachine: RawStateMachine<Kind = Durable> {
     fn stager(&self) -> Option<Arc<dyn Stager>> {
         None
     }
-
-    /// Returns a snapshot for one recipient. The snapshot may omit files that the recipient already
-    /// has. If the recipient has lost those files in the meantime, its [`Stager`] must reject the
-    /// snapshot.
-    ///
-    /// # Errors
-    /// If this method fails, the replica reports the error and continues to run.
-    fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Self::Snapshot> {
-        let _ = recipient;
-        self.snapshot()
-    }
 }
 
 /// The [kind](RawStateMachine::Kind) of a state machine that is rebuilt from a snapshot and the
@@ -291,16 +280,6 @@ pub trait Kind<M: RawStateMachine> {
     fn stager(_: &M) -> Option<Arc<dyn Stager>> {
         None
     }
-
-    /// Calls [`DurableStateMachine::snapshot_for`].
-    ///
-    /// # Errors
-    ///
-    /// Returns any error from the state machine.
-    #[doc(hidden)]
-    fn snapshot_for(machine: &M, _: ReplicaId) -> io::Result<M::Snapshot> {
-        machine.snapshot()
-    }
 }
 
 impl<M: RawStateMachine> Kind<M> for InMemory {}
@@ -330,10 +309,6 @@ impl<M: DurableStateMachine> Kind<M> for Durable {
 
     fn stager(machine: &M) -> Option<Arc<dyn Stager>> {
         machine.stager()
-    }
-
-    fn snapshot_for(machine: &M, recipient: ReplicaId) -> io::Result<M::Snapshot> {
-        machine.snapshot_for(recipient)
     }
 }
 

@@ -4,7 +4,6 @@ use std::io::{self, Read};
 use std::sync::Arc;
 
 use littleraft::Context;
-use littleraft::membership::ReplicaId;
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine, Stager,
 };
@@ -35,8 +34,6 @@ pub struct Counter {
     pub applied_here: u64,
     /// The number of padding bytes in its snapshots.
     pub padding: usize,
-    /// The replicas for which a snapshot was created.
-    pub recipients: Mutex<Vec<ReplicaId>>,
     pub stager: Option<Arc<dyn Stager>>,
     /// Receives the commits instead of `disk`, until they are synced.
     pub buffer: Option<Disk>,
@@ -49,7 +46,6 @@ impl Counter {
             disk: disk.clone(),
             applied_here: 0,
             padding: 0,
-            recipients: Mutex::default(),
             stager: None,
             buffer: None,
         }
@@ -118,10 +114,5 @@ impl DurableStateMachine for Counter {
 
     fn stager(&self) -> Option<Arc<dyn Stager>> {
         self.stager.clone()
-    }
-
-    fn snapshot_for(&self, recipient: ReplicaId) -> io::Result<Vec<u8>> {
-        self.recipients.lock().push(recipient);
-        self.snapshot()
     }
 }

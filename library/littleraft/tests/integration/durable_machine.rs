@@ -62,10 +62,6 @@ fn durable_state_machine_applies_once_and_serves_snapshots() {
         applied < total,
         "the replica should have caught up from a snapshot"
     );
-    let recipients = |counter: &Counter| counter.recipients.lock().clone();
-    let recipients = [&first, &second]
-        .map(|replica| wait(replica.read(recipients)).expect("read should succeed"));
-    assert!(recipients.concat().contains(&third.id()));
     // The received snapshot is deleted once the state machine reports its durable position.
     for _ in 0..100 {
         total += 1;
