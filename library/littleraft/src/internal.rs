@@ -18,7 +18,7 @@ pub use crate::session::table::{SessionCommand, Sessions, library_state};
 pub use crate::snapshots::receive::stage;
 pub use crate::storage::Storage;
 pub use crate::storage::reconcile::{newest_membership, persisted_meta};
-pub use crate::time::{Backoff, to_unix_nanos};
+pub use crate::time::to_unix_nanos;
 pub use crate::transport::inbox::channel_inbox;
 pub use crate::tuning::Tuning;
 

@@ -38,33 +38,26 @@ pub fn to_unix_nanos(time: SystemTime) -> u64 {
 
 /// The delays between the attempts of an operation, which double up to a limit.
 #[derive(Clone, Debug)]
-pub struct Backoff {
-    min: Duration,
+pub(crate) struct Backoff {
     max: Duration,
     next: Duration,
 }
 
 impl Backoff {
     /// Creates a backoff whose first delay is `min`.
-    pub fn new(min: Duration, max: Duration) -> Self {
-        let next = min;
-        Self { min, max, next }
+    pub(crate) fn new(min: Duration, max: Duration) -> Self {
+        Self { max, next: min }
     }
 
     /// Returns whether the delay has stopped growing.
-    pub fn is_at_limit(&self) -> bool {
+    pub(crate) fn is_at_limit(&self) -> bool {
         self.next >= self.max
     }
 
     /// Returns the current delay, and doubles the next one.
-    pub fn advance(&mut self) -> Duration {
+    pub(crate) fn advance(&mut self) -> Duration {
         let delay = self.next;
         self.next = delay.saturating_mul(2).min(self.max);
         delay
-    }
-
-    /// Returns to the first delay.
-    pub fn reset(&mut self) {
-        self.next = self.min;
     }
 }

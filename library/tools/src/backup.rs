@@ -13,7 +13,6 @@ use littleraft::raw::{ExportedSnapshot, Kind, RawStateMachine, Snapshot, Stager}
 use littleraft_core::{LogId, ReplicaId};
 
 use crate::error::RecoverError;
-use crate::replay::restored_position;
 use crate::restore::{Restoration, restore_view};
 
 /// The start of the header. It is followed by five numbers in little-endian order.
@@ -98,7 +97,8 @@ impl Backup {
     ) -> Restoration {
         let mut restoration = Restoration::new(replica, members, self.cluster());
         restoration.token_hash = self.header.token_hash;
-        restoration.begin = restored_position(self.position());
+        let last = self.position();
+        restoration.begin = LogId::new(last.index + 1, last.term + 1);
         restoration.time = self.time;
         restoration
     }

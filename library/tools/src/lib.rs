@@ -4,14 +4,12 @@
 //! - [`backup`] saves the state of any replica in a file, and restores it.
 //! - [`restore`] creates a new cluster from a state that the application supplies.
 //! - [`inspect`] reads the identity of a replica that has not started.
-//! - [`replay`] applies exported entries to a state machine outside of a cluster.
 
 #![warn(missing_debug_implementations)]
 
 pub mod backup;
 pub mod inspect;
 pub mod recover;
-pub mod replay;
 pub mod restore;
 
 mod error;

@@ -13,7 +13,7 @@ use littleraft::error::StorageError;
 use littleraft::internal::{
     FullSnapshot, Sessions, Storage, library_state, settings_hash, stage, token_hash,
 };
-use littleraft::raw::{Kind, LibraryState, RawStateMachine, Snapshot, Stager};
+use littleraft::raw::{LibraryState, Snapshot, Stager};
 use littleraft_core::{
     Codec, EntryKind, HardState, Identity, LogId, Member, Membership, ReplicaId, SnapshotMeta,
     Write,
@@ -22,7 +22,6 @@ use littleraft_wal::Options;
 
 use super::recover::{RecoveryEnv, entry};
 use crate::error::RecoverError;
-use crate::replay::{Replay, restored_sessions};
 
 /// The position after which the log of a restored cluster starts.
 const BEGIN: LogId = LogId::new(1, 1);
@@ -87,29 +86,6 @@ impl Restoration {
         self
     }
 
-    /// Continues the log and the time of a replayed state.
-    pub fn after<M: RawStateMachine>(mut self, replay: &Replay<M>) -> Self {
-        self.begin = replay.restored_position();
-        self.time = replay.time();
-        self
-    }
-
-    /// Returns the id of the replica that is being restored.
-    pub fn replica(&self) -> ReplicaId {
-        self.replica
-    }
-
-    /// Returns whether the replica being restored is one of the members. If it is not, the restore
-    /// fails.
-    pub fn is_member(&self) -> bool {
-        self.members.iter().any(|member| member.id == self.replica)
-    }
-
-    /// Returns a hash of the token and the members.
-    pub fn members_hash(&self) -> u64 {
-        settings_hash(self.token_hash, &self.members)
-    }
-
     /// Returns the position and library state that the state machine must store before its replica
     /// starts, as if they had been passed to
     /// [`commit`](littleraft::raw::DurableStateMachine::commit).
@@ -117,8 +93,11 @@ impl Restoration {
         (self.begin, library_state(&self.base(), &self.sessions()))
     }
 
+    /// The backup's sessions belong to clients of the old cluster, so only the time is kept.
     fn sessions(&self) -> Sessions {
-        restored_sessions(self.time)
+        let mut sessions = Sessions::default();
+        sessions.advance_time(self.time);
+        sessions
     }
 
     fn base(&self) -> SnapshotMeta {
@@ -180,14 +159,14 @@ impl Restoration {
 /// returns the new cluster id.
 ///
 /// For an ordinary backup, [`Builder::import`](littleraft::Builder::import) is simpler. Use this
-/// function to skip the checks before a bootstrap, such as that of an archive, or to restore every
-/// member without a snapshot transfer.
+/// function to skip the checks before a bootstrap, or to restore every member without a snapshot
+/// transfer.
 ///
 /// Call it at least for the member with the lowest id, and then start all members as usual. Others
 /// either start empty and receive a snapshot, or are restored with [`Restoration`]s that differ
-/// only in the replica id. Restore all of them if they have an archive, or a member file that
-/// lists an unreachable member, because either prevents an empty member from bootstrapping. The
-/// directory must not exist yet. After a failure or crash, remove it and try again.
+/// only in the replica id. Restore all of them if they have a member file that lists an unreachable
+/// member, because that prevents an empty member from bootstrapping. The directory must not exist
+/// yet. After a failure or crash, remove it and try again.
 ///
 /// This function is for durable state machines: store the backup in the state machine's own
 /// storage, at [`Restoration::machine_at`]. The new cluster rejects members of the original
@@ -231,30 +210,6 @@ pub fn restore_cluster_in(
 ) -> Result<u64, RecoverError> {
     create_storage(env, dir, restoration)?.append(&restoration.first_write())?;
     Ok(restoration.cluster())
-}
-
-impl<M: RawStateMachine> Replay<M> {
-    /// Like [`restore_cluster`], but bootstraps the cluster from the replayed state. It writes a
-    /// snapshot into the directory, so it works for any state machine. The log continues after
-    /// [`position`](Self::position).
-    ///
-    /// `new` is the empty state machine that the replica will be started with. If it has a
-    /// [stager](littleraft::raw::DurableStateMachine::stager), the stager receives the data.
-    ///
-    /// # Errors
-    ///
-    /// Returns the errors of [`restore_cluster`], and any error from either state machine.
-    pub fn restore_cluster(
-        &self,
-        dir: impl AsRef<Path>,
-        restoration: &Restoration,
-        new: &M,
-    ) -> Result<u64, RecoverError> {
-        let restoration = restoration.clone().after(self);
-        let view = self.machine().snapshot().map_err(StorageError::fatal)?;
-        let stager = M::Kind::stager(new);
-        restore_view(dir.as_ref(), &restoration, view, stager.as_deref())
-    }
 }
 
 /// Creates a data directory whose snapshot is `view`, and returns the new cluster id.
@@ -308,7 +263,7 @@ fn create_storage(
     restoration: &Restoration,
 ) -> Result<Storage, RecoverError> {
     let replica = restoration.replica;
-    if !restoration.is_member() {
+    if !restoration.members.iter().any(|member| member.id == replica) {
         let dir = dir.into();
         return Err(RecoverError::NotAMember { replica, dir });
     }

@@ -94,7 +94,7 @@ impl Drop for VirtualTime {
 }
 
 /// Runs all clusters of this thread until `future` completes.
-fn block_on<F: Future>(future: F) -> F::Output {
+pub fn block_on<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     let runtime = RUNTIME.with(|runtime| *runtime);
     runtime.block_on(poll_fn(|context| {

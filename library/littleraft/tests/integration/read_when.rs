@@ -9,8 +9,7 @@ use littleraft::error::{ReadError, Unavailable};
 use littleraft::raw::Snapshot;
 use littleraft::{Pending, Replica};
 use littleraft_core::message::Body;
-use littleraft_tools::replay::Replay;
-use littleraft_tools::restore::Restoration;
+use littleraft_tools::backup::{Backup, take_backup};
 
 use crate::common::filter::Filter;
 use crate::common::hosts::{Hosts, await_status, await_voters, compact, propose};
@@ -90,14 +89,15 @@ fn backup_that_is_restored_after_joining_is_seen() {
     let hosts = Hosts::new();
     let original = hosts.start(hosts.builder(3).members([(3, hosts.address(3))]));
     propose(&original, "x");
-    let mut backup = wait(original.export_snapshot()).unwrap();
+    let mut snapshot = time::block_on(take_backup(&original)).unwrap();
     let mut bytes = Vec::new();
-    backup.write_to(&mut bytes).unwrap();
-    let replay = Replay::begin(Journal::default(), backup.position, Cursor::new(bytes)).unwrap();
+    snapshot.write_to(&mut bytes).unwrap();
+    let input = || Cursor::new(bytes.clone());
+    let backup = Backup::verify(input()).unwrap();
     let start = |id| {
-        let restoration = Restoration::new(id, hosts.members(2), "backup");
-        replay
-            .restore_cluster(hosts.data(id), &restoration, &Journal::default())
+        let restoration = backup.restoration(id, hosts.members(2));
+        backup
+            .restore_cluster(input(), &hosts.data(id), &restoration, None)
             .unwrap();
         // The backup must become visible without an election.
         let is_joining = |body: &Body| matches!(body, Body::Join(_) | Body::JoinReply(_));
