@@ -10,6 +10,6 @@ pub use crate::state_machine::raw::{
     fatal,
 };
 pub use bytes::Bytes;
-pub use littleraft_core::{Entry, EntryKind, LeaderQuery, LogId};
+pub use littleraft_core::{LeaderQuery, LogId};
 
 pub use crate::replica::export::ExportedSnapshot;

@@ -263,7 +263,11 @@ fn create_storage(
     restoration: &Restoration,
 ) -> Result<Storage, RecoverError> {
     let replica = restoration.replica;
-    if !restoration.members.iter().any(|member| member.id == replica) {
+    if !restoration
+        .members
+        .iter()
+        .any(|member| member.id == replica)
+    {
         let dir = dir.into();
         return Err(RecoverError::NotAMember { replica, dir });
     }

@@ -21,7 +21,6 @@ use self::watches::{Watch, add_watch};
 use crate::callback::catch_panic;
 use crate::channel::{Receiver, Sender};
 use crate::config::Config;
-use crate::error::corruption::Corruption;
 use crate::error::{ProposeError, ReadError, StopReason, StorageError, Unavailable, UnknownCause};
 use crate::host::{Observation, yield_now};
 use crate::pending::{Responder, Ticket};
@@ -97,8 +96,6 @@ pub(crate) struct Applier<M: RawStateMachine> {
     /// The callers of the batch that is being applied.
     waiters: Waiters<M::Response>,
     pub(crate) watches: Vec<Watch<M>>,
-    /// The index of the last snapshot that was installed since startup, or zero.
-    installed: u64,
     checkpoints: Checkpoints,
     /// Declared after the requests, so that their callers need not wait for it to be dropped.
     pub(crate) state: Replicated<M>,
@@ -135,7 +132,6 @@ impl<M: RawStateMachine> Applier<M> {
             timeout: config.timeout,
             waiters: Waiters::new(),
             watches: Vec::new(),
-            installed: 0,
             checkpoints,
             log: storage.wal.reader(),
             files: storage.files.clone(),
@@ -226,7 +222,7 @@ impl<M: RawStateMachine> Applier<M> {
         if let Apply::Entries(runs) = &batch {
             self.apply_slice(runs).await?;
         } else {
-            match self.read_log(next, last, READ_BYTES_MAX) {
+            match self.read_log(next, last) {
                 Err(error @ StorageError::Compacted(_)) => return self.skip_to_snapshot(error),
                 entries => self.apply_slice(&[entries?.into()]).await?,
             }
@@ -289,7 +285,6 @@ impl<M: RawStateMachine> Applier<M> {
         })
         .await?;
         self.commit_state().await?;
-        self.installed = base.position.index;
         match &mut self.checkpoints {
             Checkpoints::Syncs(policy) => policy.record_install(base.position.index),
             Checkpoints::Snapshots(policy) => policy.record_install(base.position),
@@ -426,13 +421,11 @@ impl<M: RawStateMachine> Applier<M> {
     }
 
     /// Reads at least one entry of `first..=last`, starting at `first`.
-    fn read_log(
-        &self,
-        first: u64,
-        last: u64,
-        max_bytes: usize,
-    ) -> Result<Vec<Entry>, StorageError> {
-        let entries = self.log.read(first, last, max_bytes).map_err(read_failed)?;
+    fn read_log(&self, first: u64, last: u64) -> Result<Vec<Entry>, StorageError> {
+        let entries = self
+            .log
+            .read(first, last, READ_BYTES_MAX)
+            .map_err(read_failed)?;
         if entries.is_empty() {
             return Err(StorageError::fatal(format!("the log lacks entry {first}")));
         }
@@ -442,32 +435,6 @@ impl<M: RawStateMachine> Applier<M> {
 
 /// The operations that arrive as [calls](ApplyWork::Call).
 impl<M: RawStateMachine> Applier<M> {
-    /// Reads applied entries, starting at `first`. The result may be empty.
-    pub(crate) fn export_entries(
-        &self,
-        first: u64,
-        max_bytes: usize,
-    ) -> Result<Vec<Entry>, ReadError> {
-        // Until the log is reset after a snapshot, it may contain entries that were never
-        // committed.
-        if first <= self.installed {
-            return Err(ReadError::Compacted { index: first });
-        }
-        if first > self.applied() {
-            return Ok(Vec::new());
-        }
-        self.read_log(first, self.applied(), max_bytes)
-            .map_err(|error| {
-                if let Some(corruption) = Corruption::of_log(&error) {
-                    self.workers.report(Report::Unreadable(corruption));
-                }
-                match error {
-                    StorageError::Compacted(_) => ReadError::Compacted { index: first },
-                    error => ReadError::Failed(format!("cannot read the log: {error}")),
-                }
-            })
-    }
-
     /// Returns the position of the newest saved snapshot of a state in memory.
     pub(crate) fn saved_snapshot(&self) -> Option<LogId> {
         match &self.checkpoints {

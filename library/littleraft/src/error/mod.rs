@@ -141,15 +141,7 @@ pub enum ReadError {
     /// The leader query exceeds the size limit.
     #[error("{0}")]
     Invalid(String),
-    /// The log no longer contains the entry.
-    #[error(
-        "entry {index} is no longer in the log; export a snapshot, then resume after its position"
-    )]
-    Compacted {
-        /// The index that was requested.
-        index: u64,
-    },
-    /// The log cannot be read, or a snapshot cannot be taken or stored.
+    /// A snapshot cannot be taken or stored.
     #[error("{0}")]
     Failed(String),
     /// The read closure or the leader's `handle_query` panicked. The replica keeps running.

@@ -1,9 +1,8 @@
-//! Exports snapshots and log entries, from which the archive can reconstruct the state at any later
-//! index.
+//! Exports a snapshot for a backup.
 
 use std::io;
 
-use littleraft_core::{Entry, LogId};
+use littleraft_core::LogId;
 
 use super::Replica;
 use crate::apply::{Applier, ApplyWork};
@@ -27,41 +26,28 @@ impl<V: Snapshot> Snapshot for ExportedSnapshot<V> {
 }
 
 impl<M: RawStateMachine> Replica<M> {
-    /// Returns a snapshot of the applied state, for the crate `littleraft-archive`.
+    /// Returns a snapshot of the applied state, from which `littleraft-tools` creates a backup.
     ///
     /// Its output starts with the library's own state, so [`RawStateMachine::restore`] cannot read
-    /// it. To take a backup, use [`read`](Self::read).
+    /// it. To copy only the state machine's data, use [`read`](Self::read).
     ///
     /// # Errors
     /// Returns an error if the state machine fails or the replica has stopped.
     pub fn export_snapshot(&self) -> Pending<ExportedSnapshot<M::Snapshot>, ReadError> {
-        self.export(|applier| {
-            let full = applier.state.snapshot();
-            let full = full
-                .map_err(|error| ReadError::Failed(format!("cannot take a snapshot: {error}")))?;
-            let position = applier.state.position();
-            Ok(ExportedSnapshot { position, full })
-        })
-    }
-
-    /// Returns about `max_bytes` bytes of applied entries, starting at index `first`. The result
-    /// may be empty.
-    ///
-    /// # Errors
-    /// Returns an error if the first entry has been compacted, the log cannot be read, or the
-    /// replica has stopped.
-    pub fn export_entries(&self, first: u64, max_bytes: usize) -> Pending<Vec<Entry>, ReadError> {
-        self.export(move |applier| applier.export_entries(first, max_bytes))
-    }
-
-    fn export<T: Send + 'static>(
-        &self,
-        export: impl FnOnce(&Applier<M>) -> Result<T, ReadError> + Send + 'static,
-    ) -> Pending<T, ReadError> {
         self.handle.requests.local(|responder| {
             ApplyWork::call(Some(responder.ticket()), |applier| {
                 responder.send(export(applier))
             })
         })
     }
+}
+
+fn export<M: RawStateMachine>(
+    applier: &Applier<M>,
+) -> Result<ExportedSnapshot<M::Snapshot>, ReadError> {
+    let full = applier.state.snapshot();
+    let full =
+        full.map_err(|error| ReadError::Failed(format!("cannot take a snapshot: {error}")))?;
+    let position = applier.state.position();
+    Ok(ExportedSnapshot { position, full })
 }

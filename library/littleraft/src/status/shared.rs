@@ -411,6 +411,7 @@ impl Inner {
         }
         let status = &mut self.status;
         let membership = raft.membership();
+        status.first_index = raft.base().index + 1;
         status.last_index = raft.last().index;
         status.durable = raft.durable_index();
         status.election_timeout = raft.election_timeout();

@@ -38,6 +38,8 @@ pub struct Status {
     pub term: u64,
     /// The current leader, if known.
     pub leader: Option<ReplicaId>,
+    /// The index at which the log starts. Earlier entries have been compacted.
+    pub first_index: u64,
     /// The index of the last entry in the log.
     pub last_index: u64,
     /// The size of the log on disk, in bytes, without preallocated space. It is updated once per
@@ -175,6 +177,7 @@ impl Status {
             state: State::Follower,
             term: 0,
             leader: None,
+            first_index: 1,
             last_index: 0,
             log_bytes: 0,
             durable: 0,

@@ -124,20 +124,6 @@ fn snapshot_may_overtake_the_applier() {
     assert_eq!(outcome(applied), Ok(9));
 }
 
-/// Until the log is reset, it may contain entries that were never committed.
-#[test]
-fn entries_below_an_installed_snapshot_are_not_exported() {
-    let (mut env, queue) = start();
-    write_log(&mut env, None, &[command(1, "")]);
-    install(&env, &queue, snapshot_at(1, 2));
-    let (responder, exported) = Responder::new();
-    queue.send(ApplyWork::call(None, |applier| {
-        responder.send(applier.export_entries(1, 1))
-    }));
-    env.tasks.run();
-    assert_eq!(outcome(exported), Err(ReadError::Compacted { index: 1 }));
-}
-
 /// A waker that records the applied index when it is woken.
 struct WakeProbe {
     status: Arc<SharedStatus>,

@@ -7,7 +7,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use littleraft::disk::{Disk, RealDisk};
-use littleraft::error::{JoinError, JoinRejection, ReadError, StartError, StopReason, Unavailable};
+use littleraft::error::{JoinError, JoinRejection, StartError, StopReason, Unavailable};
 use littleraft::membership::{MemberChange, Role, Witness};
 use littleraft::raw::RawStateMachine;
 use littleraft::status::{Event, State, Status};
@@ -16,6 +16,7 @@ use littleraft_test_support::Watchdog;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
+use super::log::is_compacted;
 use super::store::{Mode, Store};
 use super::{
     Journal, TIMEOUT, VirtualTime, await_start, members, test_builder_on, test_config, time,
@@ -395,8 +396,7 @@ pub fn compact(replica: &Replica<Journal>) {
     until("the log is compacted", || {
         propose(replica, "one more");
         wait(replica.take_snapshot()).unwrap();
-        let first = wait(replica.export_entries(4, 1));
-        matches!(first, Err(ReadError::Compacted { .. }))
+        is_compacted(replica, 4)
     });
 }
 

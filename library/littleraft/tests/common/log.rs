@@ -7,26 +7,14 @@ use std::sync::Arc;
 
 use littleraft::Replica;
 use littleraft::disk::{Disk, MemoryDisk, RealDisk};
-use littleraft::error::ReadError;
-use littleraft::raw::{Entry, RawStateMachine};
+use littleraft::raw::RawStateMachine;
 use littleraft_wal::{OfflineWal, Options};
 
-use super::{until_some, wait};
+use super::until_some;
 
-/// Waits until the entry at `index` is applied, and returns it unless it has been compacted.
-pub fn stored_entry<M: RawStateMachine>(replica: &Replica<M>, index: u64) -> Option<Entry> {
-    until_some("the entry is applied", || {
-        match wait(replica.export_entries(index, 1)) {
-            Ok(entries) => entries.into_iter().next().map(Some),
-            Err(ReadError::Compacted { .. }) => Some(None),
-            Err(error) => panic!("cannot read the log: {error}"),
-        }
-    })
-}
-
-/// Waits until the entry at `index` is applied, and returns whether it has been compacted.
+/// Returns whether the entry at `index` has been compacted.
 pub fn is_compacted<M: RawStateMachine>(replica: &Replica<M>, index: u64) -> bool {
-    stored_entry(replica, index).is_none()
+    index < replica.status().first_index
 }
 
 /// Returns the indices of all entries in a running replica's directory, even unapplied ones.

@@ -7,12 +7,10 @@ use std::time::{Duration, SystemTime};
 
 use littleraft::error::{ProposeError, ReadError, StopReason};
 use littleraft::internal::{DigestCommand, Replicated, Sessions};
-use littleraft::raw::{
-    self, Bytes, Encoding, Entry, EntryKind, LeaderQuery, LibraryState, LogId, Snapshot,
-};
+use littleraft::raw::{self, Bytes, Encoding, LeaderQuery, LibraryState, LogId, Snapshot};
 use littleraft::request::ProposeOptions;
 use littleraft::{Builder, Context, Replica, StateMachine};
-use littleraft_core::{Codec, SnapshotMeta};
+use littleraft_core::{Codec, Entry, EntryKind, SnapshotMeta};
 use serde::{Deserialize, Serialize};
 
 use crate::common::hosts::Hosts;

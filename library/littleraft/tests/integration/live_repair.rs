@@ -10,7 +10,7 @@ use std::{fs, mem};
 use bytes::{Buf, BufMut};
 use littleraft::config::Config;
 use littleraft::disk::MemoryDisk;
-use littleraft::error::{ReadError, StartError, StopReason, StorageError, Unavailable};
+use littleraft::error::{StartError, StopReason, StorageError, Unavailable};
 use littleraft::membership::MemberChange;
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
@@ -21,9 +21,10 @@ use littleraft::{Builder, Context, Replica};
 use parking_lot::Mutex;
 
 use crate::common::hosts::{FIRST, Hosts, SHORT_TIMEOUT, await_status, await_voters, make_leader};
+use crate::common::log::is_compacted;
 use crate::common::{
-    VirtualTime, await_joined, await_start, members, stop, test_builder, test_config, until_some,
-    wait,
+    VirtualTime, await_joined, await_start, members, stop, test_builder, test_config, until,
+    until_some, wait,
 };
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -275,15 +276,13 @@ impl TallyCluster {
 
     /// Compacts the log of the third replica.
     fn compact(&self) {
-        until_some("the log is compacted", || {
+        until("the log is compacted", || {
             let proposals: Vec<_> = (0..500).map(|_| self.third().propose("x".into())).collect();
             for proposal in proposals {
                 // Only the growth of the log matters.
                 let _ = wait(proposal);
             }
-            wait(self.third().export_entries(1, 1))
-                .err()
-                .filter(|error| matches!(error, ReadError::Compacted { .. }))
+            is_compacted(self.third(), 1)
         });
     }
 
@@ -458,8 +457,8 @@ fn requests_time_out_during_a_blocked_repair() {
         Some(Unavailable::Repairing.into())
     );
     assert_eq!(
-        wait(replica.export_entries(1, 1)),
-        Err(Unavailable::Repairing.into())
+        wait(replica.export_snapshot()).err(),
+        Some(Unavailable::Repairing.into())
     );
     let change = replica.change_members(MemberChange::new().remove(1).timeout(SHORT_TIMEOUT));
     assert_eq!(wait(change), Err(Unavailable::Repairing.into()));

@@ -6,7 +6,7 @@ use littleraft::error::{MembersError, StopReason};
 use littleraft::membership::{MemberChange, Membership};
 
 use crate::common::hosts::{Hosts, await_healthy, await_status};
-use crate::common::log::stored_entry;
+use crate::common::log::offline_log;
 use crate::common::{
     Journal, Journals, reduce_voters, stop, test_builder, timing, until, until_some, wait,
 };
@@ -24,16 +24,18 @@ fn joining(id: u64) -> Replica<Journal> {
         .expect("replica should start")
 }
 
-/// Returns all memberships in a log, in order.
-fn history(replica: &Replica<Journal>) -> Vec<Membership> {
-    let entry = |index| stored_entry(replica, index).expect("log should be complete");
-    let entries = (1..=replica.status().last_index).map(entry);
+/// Returns all memberships in the log of a stopped replica, in order.
+fn history(cluster: &Journals, id: u64) -> Vec<Membership> {
+    let disk = cluster.disks[id as usize - 1].clone();
+    let log = offline_log(disk, format!("little-raft-{id}"));
+    assert_eq!(log.restored().base.position.index, 0, "log was compacted");
+    let entries = log.restored().memberships.iter();
     entries.filter_map(|entry| entry.membership()).collect()
 }
 
 #[test]
 fn replacement_swaps_voters_in_one_step() {
-    let cluster = Journals::new(3);
+    let mut cluster = Journals::new(3);
     let leader = cluster.leader();
     let old = cluster.follower();
     let new = joining(4);
@@ -49,7 +51,10 @@ fn replacement_swaps_voters_in_one_step() {
     let membership = cluster.at(old).status().membership();
     assert_eq!(membership.member(old.into()), None);
     wait(new.propose("on".into())).expect("proposal should succeed");
-    for members in history(cluster.at(leader)) {
+    cluster.kill(leader);
+    let history = history(&cluster, leader);
+    assert!(history.iter().any(Membership::is_joint));
+    for members in history {
         let count = voters(&members).len();
         assert!(
             members.is_joint() || count == 3,

@@ -9,9 +9,7 @@ use std::{io, thread};
 
 use littleraft::config::Timing;
 use littleraft::disk::MemoryDisk;
-use littleraft::error::{
-    ProposeError, ReadError, StartError, StopReason, Unavailable, UnknownCause,
-};
+use littleraft::error::{ProposeError, StartError, StopReason, Unavailable, UnknownCause};
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, InMemory, LibraryState, LogId, RawStateMachine,
     Snapshot,
@@ -22,6 +20,7 @@ use littleraft::transport::MemoryCluster;
 use littleraft::{Builder, Context, Replica};
 use parking_lot::Mutex;
 
+use crate::common::log::is_compacted;
 use crate::common::{
     Journals, TIMEOUT, stop, test_builder, test_config, timing, until, until_some, wait,
 };
@@ -249,13 +248,8 @@ fn stop_cancels_sending_a_snapshot() {
     let last = replicas[2].status().last_index;
     until("the other logs are compacted", || {
         propose();
-        let is_compacted = |replica: &Replica<_>| {
-            matches!(
-                wait(replica.export_entries(last + 10, 1)),
-                Err(ReadError::Compacted { .. })
-            )
-        };
-        replicas[..2].iter().all(is_compacted)
+        let mut others = replicas[..2].iter();
+        others.all(|replica| is_compacted(replica, last + 10))
     });
     hub.heal();
     until("the snapshot is being written", || {

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read};
 
+use littleraft::disk::RealDisk;
 use littleraft::error::{ProposeError, StopReason, UnknownCause};
 use littleraft::raw::{
     Bytes, Durable, DurableStateMachine, Encoding, LibraryState, LogId, RawStateMachine,
@@ -11,6 +12,7 @@ use littleraft::{Context, Replica};
 
 use crate::common::durable::{Counter, Disk};
 use crate::common::hosts::Hosts;
+use crate::common::log::offline_log;
 use crate::common::{Journal, prepared, response, stop, until_some, wait};
 
 /// Starts one of three replicas, which panics on the command `panic` unless it is corrected.
@@ -56,11 +58,11 @@ fn corrected_binary_continues_a_stopped_cluster() {
         let commands = wait(replica.read(|journal| journal.commands.clone()));
         assert_eq!(commands.unwrap(), ["before", "panic", "after"]);
     }
-    let entries = until_some("the entry is exported", || {
-        let entries = wait(replicas[0].export_entries(index, 1)).unwrap();
-        Some(entries).filter(|entries| !entries.is_empty())
-    });
-    assert_eq!(entries[0].payload, "panic");
+    stop(replicas);
+    let log = offline_log(RealDisk, hosts.data(1));
+    let mut entries = log.restored().tail.iter();
+    let poison = entries.find(|entry| entry.position.index == index);
+    assert_eq!(poison.unwrap().payload, "panic");
 }
 
 /// A durable counter that panics on the command `panic`, after counting it.

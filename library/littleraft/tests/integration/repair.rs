@@ -4,7 +4,7 @@ use std::fs;
 use std::time::UNIX_EPOCH;
 
 use littleraft::error::{
-    JoinError, JoinRejection, ReadError, StartError, StopReason, StorageError, Unavailable,
+    JoinError, JoinRejection, StartError, StopReason, StorageError, Unavailable,
 };
 use littleraft::internal::{MemberFileWriter, Repairer};
 use littleraft::membership::MemberChange;
@@ -239,17 +239,19 @@ fn repeated_repair_backs_off() {
 #[test]
 fn replica_with_an_unreadable_log_serves_until_the_others_form_a_majority() {
     let hosts = Hosts::new();
-    let [first, second, third] = hosts.start_three();
+    let [first, second, third] = hosts
+        .start_three_with(|builder| builder.config(test_config(|config| config.cache_bytes = 0)));
+    make_leader(&first);
     await_status(&first, |status| status.others_form_majority);
     stop([third]);
     await_status(&first, |status| !status.others_form_majority);
     hosts.corrupt_log(1);
-    let exported = wait(first.export_entries(1, usize::MAX));
-    assert!(
-        matches!(&exported, Err(ReadError::Failed(text)) if text.contains("cannot read the log")),
-        "{exported:?}"
-    );
+    // The leader reads its old entries for a new learner.
+    let _fourth = hosts.start(hosts.idle(4));
+    let change = MemberChange::new().add_learner(4, hosts.address(4));
+    wait(first.change_members(change)).unwrap();
     hosts.await_report(1, "found corruption in old data");
+    remove(&first, 4);
     // Every write needs the corrupt replica.
     for _ in 0..20 {
         propose(&first, "while a member is down");

@@ -9,6 +9,7 @@ use littleraft::request::ProposeOptions;
 use tempfile::TempDir;
 
 use crate::common::hosts::{Hosts, await_stop, await_voters};
+use crate::common::log::is_compacted;
 use crate::common::store::{CRASH, FATAL, Mode, Store, total};
 use crate::common::{reduce_voters, response, stop, test_config, until, until_some, wait};
 
@@ -66,9 +67,9 @@ fn store_is_synced_so_that_the_log_can_be_compacted() {
         .initial(1, 1)
         .config(test_config(|config| config.retained_entries = Some(10)));
     let replica = hosts.try_start_store(builder, Mode::Buffered).unwrap();
-    until_some("a compaction", || {
+    until("a compaction", || {
         wait(replica.propose(1)).unwrap();
-        wait(replica.export_entries(1, 1)).err()
+        is_compacted(&replica, 1)
     });
 }
 

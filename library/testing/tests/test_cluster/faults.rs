@@ -155,7 +155,7 @@ async fn wiped_host_receives_a_snapshot_and_votes_again() {
         for _ in 0..100 {
             cluster.replica(1).propose(1).await.unwrap();
         }
-        assert!(cluster.replica(1).export_entries(10, 1).await.is_err());
+        assert!(cluster.replica(1).status().first_index > 10);
         cluster.wipe(3);
         cluster.restart(3).unwrap();
         assert_eq!(cluster.replica(3).status().last_index, 0);
@@ -180,7 +180,7 @@ async fn own_snapshot_interval_takes_precedence() {
         for _ in 0..100 {
             cluster.replica(1).propose(1).await.unwrap();
         }
-        assert!(cluster.replica(1).export_entries(10, 1).await.is_ok());
+        assert_eq!(cluster.replica(1).status().first_index, 1);
     });
     test.await;
 }

@@ -10,7 +10,8 @@ use littleraft::{Builder, Replica};
 
 use self::releases::{Account, New, Old, Release};
 use crate::common::hosts::{Hosts, await_stop, read};
-use crate::common::{VirtualTime, short_timing, stop, test_builder, until_some, wait};
+use crate::common::log::is_compacted;
+use crate::common::{VirtualTime, short_timing, stop, test_builder, until, until_some, wait};
 
 const GUIDE: &str = include_str!("../../../guide/state-machine.md");
 const CHANGED_DEFAULT: &str = "Change the `Default` of the state";
@@ -147,10 +148,10 @@ fn unknown_field_in_a_received_snapshot_starts_no_repair() {
     let new = [1, 2].map(|id| start(&hosts, hosts.initial(id, 2)));
     wait(new[0].propose(New::AddField { bonus: Some(7) })).unwrap();
     for replica in &new {
-        until_some("the log is compacted", || {
+        until("the log is compacted", || {
             wait(replica.propose(New::One)).unwrap();
             wait(replica.take_snapshot()).unwrap();
-            wait(replica.export_entries(1, 1)).err()
+            is_compacted(replica, 1)
         });
     }
 
