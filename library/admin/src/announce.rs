@@ -1,6 +1,5 @@
-//! Publishes a replica's ports in its member metadata, as in `admin=7100 client=8080`.
+//! Publishes a replica's admin port in its member metadata, as in `admin=7100`.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use littleraft::Replica;
@@ -10,23 +9,19 @@ use tokio::time::sleep;
 
 use crate::ready::read_barrier;
 
+/// The text that precedes the port in the metadata.
+const PREFIX: &str = "admin=";
 /// The backoff between attempts to announce a port.
 const BACKOFF: Duration = Duration::from_millis(100);
 
-/// Records a port of this replica under `name` in its [metadata](Member::metadata), and retries
-/// until that is committed or the replica has stopped. Metadata that is not a list of such ports
-/// belongs to the application, and is left unchanged.
-pub async fn announce_port<M: RawStateMachine>(replica: Replica<M>, name: &str, port: u16) {
-    announce_port_of(|| Some(replica.clone()), name, port).await;
-}
-
-/// Like [`announce_port`], but does not keep the replica running while it waits.
-pub(crate) async fn announce_port_of<M: RawStateMachine>(
+/// Records the admin port of this replica in its [metadata](Member::metadata), and retries until
+/// that is committed or the replica has stopped. It does not keep the replica running while it
+/// waits. Any other metadata belongs to the application, and is left unchanged.
+pub(crate) async fn announce_port<M: RawStateMachine>(
     replica: impl Fn() -> Option<Replica<M>>,
-    name: &str,
     port: u16,
 ) {
-    while try_announce(&replica, name, port).await.is_none() {
+    while try_announce(&replica, port).await.is_none() {
         sleep(BACKOFF).await;
     }
 }
@@ -34,7 +29,6 @@ pub(crate) async fn announce_port_of<M: RawStateMachine>(
 /// Returns `None` if another attempt is needed.
 async fn try_announce<M: RawStateMachine>(
     replica: impl Fn() -> Option<Replica<M>>,
-    name: &str,
     port: u16,
 ) -> Option<()> {
     // The barrier ensures that the membership is current. A witness cannot read, so it relies on
@@ -46,37 +40,28 @@ async fn try_announce<M: RawStateMachine>(
     }
     let status = replica()?.status();
     let own = status.members.iter().find(|own| own.id == status.id)?;
-    let Some(mut ports) = parse_ports(own) else {
-        tracing::warn!("cannot announce the {name} port, because the member has other metadata");
-        return Some(());
-    };
-    if ports.insert(name, port) == Some(port) {
+    let announced = announced_port(own);
+    if announced == Some(port) {
         return Some(());
     }
-    let pairs: Vec<String> = ports
-        .iter()
-        .map(|(name, port)| format!("{name}={port}"))
-        .collect();
+    if announced.is_none() && !own.metadata.is_empty() {
+        tracing::warn!("cannot announce the admin port, because the member has other metadata");
+        return Some(());
+    }
     // The version prevents this change from overwriting a concurrent one.
-    let change = MemberChange::new().set_metadata(own.id, pairs.join(" "));
+    let change = MemberChange::new().set_metadata(own.id, format!("{PREFIX}{port}"));
     let changed = replica()?.change_members(change.if_version(status.members_version));
     changed.await.ok().map(drop)
 }
 
-/// Combines the host of a member's peer address with the port that it has announced as `name`.
-pub fn announced_address(member: &Member, name: &str) -> Option<String> {
-    let port = *parse_ports(member)?.get(name)?;
+/// Combines the host of a member's peer address with the admin port that it has announced.
+pub(crate) fn announced_address(member: &Member) -> Option<String> {
+    let port = announced_port(member)?;
     Some(format!("{}:{port}", member.address.rsplit_once(':')?.0))
 }
 
-/// Returns `None` if the metadata has another format.
-fn parse_ports(member: &Member) -> Option<BTreeMap<&str, u16>> {
-    let pairs = member.metadata.split_whitespace();
-    let ports = pairs.map(|pair| {
-        let (name, port) = pair.split_once('=')?;
-        Some((name, port.parse().ok()?))
-    });
-    ports.collect()
+fn announced_port(member: &Member) -> Option<u16> {
+    member.metadata.strip_prefix(PREFIX)?.parse().ok()
 }
 
 #[cfg(test)]
@@ -85,11 +70,34 @@ mod tests {
 
     use futures_util::FutureExt;
     use littleraft::disk::MemoryDisk;
+    use littleraft::membership::MemberChange;
     use littleraft::transport::MemoryCluster;
 
-    use super::announce_port_of;
+    use super::{announce_port, announced_address};
 
     include!("../doc/counter.rs");
+
+    #[tokio::test]
+    async fn announcement_replaces_a_port_but_not_application_metadata() {
+        let builder = Replica::builder(1).members([(1, "localhost:7001")]);
+        let builder = builder.disk(MemoryDisk::new());
+        let builder = builder.cluster(MemoryCluster::new().link(1));
+        let replica = builder.start(Counter::default).unwrap();
+        let announce = async |port| {
+            announce_port(|| Some(replica.clone()), port).await;
+            replica.status().members[0].clone()
+        };
+        for port in [8080, 8081] {
+            let address = announced_address(&announce(port).await);
+            assert_eq!(address, Some(format!("localhost:{port}")));
+        }
+
+        for metadata in ["zone=west", r#"{"rack": 4}"#, "admin=1 primary"] {
+            let change = MemberChange::new().set_metadata(1, metadata);
+            replica.change_members(change).await.unwrap();
+            assert_eq!(announce(8080).await.metadata, metadata);
+        }
+    }
 
     #[tokio::test]
     async fn waiting_announcement_holds_no_handle() {
@@ -98,7 +106,7 @@ mod tests {
         let builder = builder.cluster(MemoryCluster::new().link(1));
         let weak = builder.weak_replica();
         let replica = builder.start(Counter::default).unwrap();
-        let mut announce = pin!(announce_port_of(|| weak.upgrade(), "admin", 1));
+        let mut announce = pin!(announce_port(|| weak.upgrade(), 1));
         assert_eq!(announce.as_mut().now_or_never(), None);
         drop(replica);
         assert!(weak.upgrade().is_none());

@@ -42,11 +42,9 @@ mod tokens;
 
 pub use prometheus;
 
-pub use self::announce::{announce_port, announced_address};
-pub use self::endpoint::{Admin, ApiError, ServeError};
+pub use self::endpoint::{Admin, ServeError};
 pub use self::http::RequestError;
 pub use self::metrics::register_metrics;
-pub use self::ready::{NotReady, probe_readiness};
 pub use self::shutdown::{shutdown_signal, step_down};
 pub use self::timing::check_cluster_timing;
 pub use self::tokens::read_tokens;

@@ -10,8 +10,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::ready::NotReady;
 
-/// The name under which a replica announces its admin port.
-pub(crate) const PORT_NAME: &str = "admin";
 /// The timeout of a change, after which its outcome is reported as unknown.
 pub(crate) const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout until a response begins. It is longer than that of a change, whose error is more

@@ -1,7 +1,6 @@
 //! Readiness probes. A replica is ready only if it can currently serve a read, which requires more
 //! than having a leader, and if it is a voter, so that another replica can be taken down.
 
-use std::fmt::Display;
 use std::time::Duration;
 
 use littleraft::Replica;
@@ -21,11 +20,11 @@ const BACKOFF: Duration = Duration::from_millis(50);
 /// The reason why a replica cannot serve requests.
 #[derive(Debug, Error)]
 #[error("not ready: {0}")]
-pub struct NotReady(String);
+pub(crate) struct NotReady(String);
 
 impl NotReady {
     /// Returns the reason why the replica is waiting for its peers to repair or join, if it is.
-    pub fn of_wait(status: &Status) -> Option<Self> {
+    fn of_wait(status: &Status) -> Option<Self> {
         let repair = status.repair.as_ref();
         if let Some(reason) = repair.and_then(|repair| repair.waiting.as_ref()) {
             return Some(Self(format!("repair is waiting for peers: {reason}")));
@@ -59,24 +58,19 @@ pub(crate) fn read_barrier<M: RawStateMachine>(
     }
 }
 
-/// Retries `probe` until it succeeds and the replica is a voter, for at most two seconds. `/ready`
-/// probes with a linearizable read, so call this function only if your service needs more.
-///
-/// # Errors
-/// Returns an error if no attempt succeeds in time, and at once if the replica is starting,
-/// [waiting](NotReady::of_wait) or shutting down.
-pub async fn probe_readiness<T, E: Display, F: Future<Output = Result<T, E>>>(
-    status: impl Fn() -> Status,
-    probe: impl Fn() -> F,
-) -> Result<T, NotReady> {
-    if let Some(reason) = NotReady::of_lifecycle(&status()) {
+/// Retries a read until it succeeds and the replica is a voter, for at most two seconds. Fails at
+/// once if the replica is starting, waiting for its peers or shutting down.
+pub(crate) async fn probe_readiness<M: RawStateMachine>(
+    replica: &Replica<M>,
+) -> Result<(), NotReady> {
+    if let Some(reason) = NotReady::of_lifecycle(&replica.status()) {
         return Err(reason);
     }
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let reason = match timeout_at(deadline, probe()).await {
-            Ok(Ok(value)) if status().is_voter => return Ok(value),
-            Ok(Ok(_)) => "the replica is not a voter yet".to_owned(),
+        let reason = match timeout_at(deadline, read_barrier(replica)).await {
+            Ok(Ok(())) if replica.status().is_voter => return Ok(()),
+            Ok(Ok(())) => "the replica is not a voter yet".to_owned(),
             Ok(Err(error)) => error.to_string(),
             Err(_) => "a read timed out; the replica is lagging or has no quorum".to_owned(),
         };

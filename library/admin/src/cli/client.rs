@@ -1,6 +1,5 @@
 //! The connection from a command to the admin endpoints of its cluster.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Error;
 use crate::announce::announced_address;
 use crate::http::{Http, RequestError, lost, read};
-use crate::protocol::{CHANGE_TIMEOUT, PORT_NAME, RESPONSE_TIMEOUT, Report};
+use crate::protocol::{CHANGE_TIMEOUT, RESPONSE_TIMEOUT, Report};
 use crate::tokens::read_tokens;
 
 /// The time after which a replica that has not sent its status is considered unreachable.
@@ -25,7 +24,7 @@ const BACKOFF: Duration = Duration::from_millis(100);
 
 /// The flags that select a cluster.
 #[derive(clap::Args, Clone, Debug)]
-pub struct Target {
+pub(super) struct Target {
     /// Admin addresses of one or more replicas. Append the path of an endpoint that is nested in a
     /// router
     #[arg(long, global = true, env = "LITTLE_RAFT_ENDPOINTS")]
@@ -34,27 +33,26 @@ pub struct Target {
     /// File whose first line is the replicas' admin token
     #[arg(long, global = true, env = "LITTLE_RAFT_ADMIN_TOKEN_FILE")]
     admin_token_file: Option<PathBuf>,
-    /// The certificates.
     #[command(flatten)]
-    pub tls: TlsArgs,
+    tls: TlsArgs,
 }
 
 /// The flags for mutual TLS with replicas.
-#[derive(clap::Args, Clone, Debug, Default)]
-pub struct TlsArgs {
+#[derive(clap::Args, Clone, Debug)]
+struct TlsArgs {
     /// Certificate chain to present to replicas (PEM)
     #[arg(long, global = true, env = "LITTLE_RAFT_PEER_CERT_FILE")]
     #[arg(requires_all = ["peer_key_file", "peer_trusted_ca_file"], help_heading = "TLS")]
-    pub peer_cert_file: Option<PathBuf>,
+    peer_cert_file: Option<PathBuf>,
     /// Private key for --peer-cert-file (PEM)
     #[arg(long, global = true, env = "LITTLE_RAFT_PEER_KEY_FILE")]
     #[arg(requires = "peer_cert_file", help_heading = "TLS")]
-    pub peer_key_file: Option<PathBuf>,
+    peer_key_file: Option<PathBuf>,
     /// CA certificates (PEM). Replicas and administrative commands must present a certificate
     /// signed by one of them
     #[arg(long, global = true, env = "LITTLE_RAFT_PEER_TRUSTED_CA_FILE")]
     #[arg(requires = "peer_cert_file", help_heading = "TLS")]
-    pub peer_trusted_ca_file: Option<PathBuf>,
+    peer_trusted_ca_file: Option<PathBuf>,
 }
 
 impl TlsArgs {
@@ -73,19 +71,12 @@ impl Target {
     /// # Errors
     /// Returns an error if the token cannot be read, if no endpoint returns its status, or if the
     /// endpoints belong to different clusters.
-    pub async fn connect(&self) -> Result<Client, Error> {
-        self.connect_with(self.tls.tls()).await
-    }
-
-    /// Like [`connect`](Self::connect), with your own TLS configuration instead of the flags.
-    ///
-    /// # Errors
-    /// Returns the same errors as [`connect`](Self::connect).
-    pub async fn connect_with(&self, tls: Option<Tls>) -> Result<Client, Error> {
+    pub(super) async fn connect(&self) -> Result<Client, Error> {
         let token = match &self.admin_token_file {
             Some(path) => read_tokens(path)?.into_iter().next(),
             None => None,
         };
+        let tls = self.tls.tls();
         let http = Http { tls, token };
         let addresses = self.endpoints.iter();
         let probes = addresses.map(|address| Endpoint::probe(&http, address));
@@ -149,19 +140,18 @@ impl Endpoint {
 }
 
 /// A client for the admin endpoints of a cluster.
-pub struct Client {
+pub(super) struct Client {
     http: Http,
     /// Never empty. The first one receives the requests.
     endpoints: Vec<Endpoint>,
 }
 
 impl Client {
-    /// Sends `body` as JSON, and retries for up to 30 seconds while the request has no effect. Use
-    /// it for [your own routes](crate::Admin::routes).
+    /// Sends `body` as JSON, and retries for up to 30 seconds while the request has no effect.
     ///
     /// # Errors
     /// Returns an error if the request is rejected or times out, or if its outcome is unknown.
-    pub async fn post<T: DeserializeOwned>(
+    pub(super) async fn post<T: DeserializeOwned>(
         &self,
         path: &str,
         body: &impl Serialize,
@@ -195,7 +185,7 @@ impl Client {
         let endpoint = match self.endpoints.iter().find(|endpoint| is_member(endpoint)) {
             Some(endpoint) => endpoint.clone(),
             None => {
-                let address = announced_address(member, PORT_NAME).ok_or(
+                let address = announced_address(member).ok_or(
                     "unreachable: no admin port is known; start it, or add it to --endpoints",
                 )?;
                 let probed = Endpoint::probe(&self.http, &address).await;
@@ -234,10 +224,4 @@ impl Client {
 async fn parse<T: DeserializeOwned>(body: Body) -> Result<T, RequestError> {
     let bytes = timeout(RESPONSE_TIMEOUT, read(body)).await.map_err(lost)?;
     serde_json::from_slice(&bytes?).map_err(lost)
-}
-
-impl fmt::Debug for Client {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Client").finish_non_exhaustive()
-    }
 }

@@ -52,7 +52,7 @@ pub struct MemberArg {
 ///
 /// # Errors
 /// Returns a message if the text has another form.
-pub fn parse_member(text: &str) -> Result<(u64, String), String> {
+pub(super) fn parse_member(text: &str) -> Result<(u64, String), String> {
     let (id, address) = text.split_once('=').ok_or("expected ID=HOST:PORT")?;
     match id.parse() {
         Ok(id @ 1..) => Ok((id, address.to_owned())),

@@ -20,7 +20,7 @@
 //! ```
 //!
 //! The commands print their results on standard output. `backup` and `restore` also install
-//! [signal handlers](WorkDir), so exit the process after a command.
+//! signal handlers, so exit the process after a command.
 
 mod backup;
 mod client;
@@ -42,14 +42,13 @@ use littleraft::raw::DurableStateMachine;
 use littleraft_tools::RecoverError;
 use serde_json::json;
 
-pub use self::client::{Client, Target, TlsArgs};
-pub use self::member::{MemberArg, MemberCommand, parse_member};
+use self::client::{Client, Target};
+pub use self::member::{MemberArg, MemberCommand};
 use self::output::Output;
 use self::recover::RecoverArgs;
 pub use self::restore::RestoreArgs;
 pub use self::staging::Staging;
 pub use self::timing::TimingCommand;
-pub use self::work_dir::WorkDir;
 use crate::http::RequestError;
 
 /// The default state directory of a durable state machine, within the data directory.
@@ -181,7 +180,7 @@ impl Command {
     /// data directory is unusable.
     pub async fn run(&self) -> Result<(), Error> {
         match self {
-            Self::Cluster(command) => command.run(&command.target().connect().await?).await,
+            Self::Cluster(command) => command.run().await,
             Self::Restore(args) => args.run(),
             Self::Recover(args) => args.run(|recovery, _| Ok(recovery)),
         }
@@ -206,16 +205,8 @@ impl Command {
 }
 
 impl ClusterCommand {
-    /// Returns the flags that select the cluster.
-    pub fn target(&self) -> &Target {
-        &self.args().target
-    }
-
-    /// Runs the command with a client for its [`target`](Self::target).
-    ///
-    /// # Errors
-    /// Returns an error if the cluster is unavailable or rejects the request.
-    pub async fn run(&self, client: &Client) -> Result<(), Error> {
+    async fn run(&self) -> Result<(), Error> {
+        let client = &self.args().target.connect().await?;
         let output = self.args().output;
         match self {
             Self::Status(_) => status::print(client, output).await,

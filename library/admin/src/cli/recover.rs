@@ -146,7 +146,7 @@ pub fn describe_consequences(survivor: &Survivor, command: &str, extra_lines: &s
 }
 
 /// Describes the result of a recovery, and the next steps.
-pub fn describe_recovery(recovered: &Recovered) -> String {
+fn describe_recovery(recovered: &Recovered) -> String {
     let id = recovered.member.id;
     let cluster = recovered.cluster;
     format!("recovered: replica {id} is the only member of cluster {cluster:x}\n{NEXT_STEPS}\n")

@@ -23,24 +23,24 @@ use super::{Error, STATE_DIR};
 #[derive(clap::Args, Clone, Debug)]
 pub struct RestoreArgs {
     /// File that `backup` has written
-    pub backup: PathBuf,
+    backup: PathBuf,
     /// Data directory to create. It must be empty if it exists
     #[arg(long)]
-    pub data_dir: PathBuf,
+    data_dir: PathBuf,
     /// ID of this replica in the new cluster
     #[arg(long)]
-    pub id: u64,
+    id: u64,
     /// IDs and peer addresses of the new cluster's initial members. List only this replica, and add
     /// the others later, unless you restore the same backup on each of them
     #[arg(long, required = true, value_name = "ID=HOST:PORT")]
     #[arg(value_delimiter = ',', value_parser = parse_member)]
-    pub members: Vec<(u64, String)>,
+    members: Vec<(u64, String)>,
     /// Token of the new cluster (`Config::token`) [default: that of the original cluster]
     #[arg(long, value_name = "NAME")]
-    pub cluster_token: Option<String>,
+    cluster_token: Option<String>,
     /// Print the result as one line of JSON
     #[arg(long)]
-    pub json: bool,
+    json: bool,
 }
 
 impl RestoreArgs {
@@ -49,7 +49,7 @@ impl RestoreArgs {
     /// # Errors
     /// Returns an error without changing anything if the backup is truncated or corrupt, if the
     /// directory has data, or if the state machine has a [stager](DurableStateMachine::stager).
-    pub fn run(&self) -> Result<(), Error> {
+    pub(super) fn run(&self) -> Result<(), Error> {
         self.restore(|backup, dir| self.create(backup, dir, None))
     }
 
@@ -58,7 +58,7 @@ impl RestoreArgs {
     ///
     /// # Errors
     /// Also returns any error from the state machine.
-    pub fn run_durable<M: DurableStateMachine>(
+    pub(super) fn run_durable<M: DurableStateMachine>(
         &self,
         open: impl FnOnce(&Path) -> io::Result<M>,
     ) -> Result<(), Error> {

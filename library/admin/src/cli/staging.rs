@@ -59,7 +59,8 @@ impl<'a> Staging<'a> {
 
     /// Restores a missing or empty data directory, in a command that exits afterward. `fill` must
     /// create the directory that it receives, and may put temporary files next to it. They are
-    /// removed as by a [`WorkDir`]. A dry run discards the result as well.
+    /// removed afterward, or by a signal handler that exits the process on SIGINT or SIGTERM. A dry
+    /// run discards the result as well.
     ///
     /// # Errors
     /// Returns the error of `fill`, or an error if the data directory is in use or not writable.

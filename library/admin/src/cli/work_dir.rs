@@ -30,7 +30,7 @@ struct Registry {
 /// this type only in short-lived commands. Other threads keep running while the handler removes the
 /// directory, so create its subdirectories without their parents, unlike [`fs::create_dir_all`].
 #[derive(Debug)]
-pub struct WorkDir(PathBuf);
+pub(super) struct WorkDir(PathBuf);
 
 impl WorkDir {
     /// Creates a directory in `parent` that only its owner can access.
@@ -38,7 +38,7 @@ impl WorkDir {
     /// # Errors
     /// Returns an error if the directory cannot be created or the signal handler cannot be
     /// installed.
-    pub fn temporary(parent: &Path) -> io::Result<Self> {
+    pub(super) fn temporary(parent: &Path) -> io::Result<Self> {
         let builder = platform::private_temp_dir("little-raft-");
         Self::create(|| Ok(builder.tempdir_in(parent)?.keep()))
     }
@@ -48,7 +48,7 @@ impl WorkDir {
     ///
     /// # Errors
     /// Returns the same errors as [`temporary`](Self::temporary).
-    pub fn near(path: &Path) -> io::Result<Self> {
+    pub(super) fn near(path: &Path) -> io::Result<Self> {
         let existing = path.ancestors().find(|ancestor| ancestor.exists());
         Self::temporary(existing.unwrap_or(Path::new(".")))
     }
@@ -58,7 +58,7 @@ impl WorkDir {
     ///
     /// # Errors
     /// Returns an error if `create` fails or the signal handler cannot be installed.
-    pub fn create(create: impl FnOnce() -> io::Result<PathBuf>) -> io::Result<Self> {
+    pub(super) fn create(create: impl FnOnce() -> io::Result<PathBuf>) -> io::Result<Self> {
         let mut registry = REGISTRY.lock();
         if !registry.is_listening {
             listen()?;
@@ -70,12 +70,12 @@ impl WorkDir {
     }
 
     /// Returns the path of the directory.
-    pub fn path(&self) -> &Path {
+    pub(super) fn path(&self) -> &Path {
         &self.0
     }
 
     /// Keeps the directory, and returns its path.
-    pub fn keep(mut self) -> PathBuf {
+    pub(super) fn keep(mut self) -> PathBuf {
         REGISTRY.lock().paths.retain(|path| *path != self.0);
         mem::take(&mut self.0)
     }

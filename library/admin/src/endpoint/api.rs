@@ -10,9 +10,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use littleraft::Replica;
 use littleraft::config::Timing;
-use littleraft::error::{
-    ChangeError, MembersError, ProposeError, ReadError, TransferError, Unavailable,
-};
+use littleraft::error::{ChangeError, MembersError, ReadError, TransferError, Unavailable};
 use littleraft::membership::{Member, MemberChange, ReplicaId};
 use littleraft::raw::RawStateMachine;
 use littleraft::request::WeakReplica;
@@ -36,17 +34,16 @@ pub(super) fn routes<M: RawStateMachine>(replica: WeakReplica<M>) -> Router {
         .with_state(replica)
 }
 
-/// The response to a failed administrative request. [Your own routes](super::Admin::routes) can
-/// return it too.
+/// The response to a failed administrative request.
 #[derive(Debug)]
-pub struct ApiError {
+pub(super) struct ApiError {
     status: StatusCode,
     message: String,
 }
 
 impl ApiError {
     /// The request had no effect, so the command-line tool retries it. The status code is 503.
-    pub fn unavailable(reason: impl Display) -> Self {
+    pub(super) fn unavailable(reason: impl Display) -> Self {
         Self {
             status: StatusCode::SERVICE_UNAVAILABLE,
             message: reason.to_string(),
@@ -54,7 +51,7 @@ impl ApiError {
     }
 
     /// The request was rejected, or its outcome is unknown. The status code is 409.
-    pub fn failed(reason: impl Display) -> Self {
+    pub(super) fn failed(reason: impl Display) -> Self {
         Self {
             status: StatusCode::CONFLICT,
             message: reason.to_string(),
@@ -77,15 +74,6 @@ impl From<MembersError> for ApiError {
             MembersError::Unavailable(_) | MembersError::Rejected(ChangeError::Unconfirmed) => {
                 Self::unavailable(error)
             }
-            _ => Self::failed(error),
-        }
-    }
-}
-
-impl From<ProposeError> for ApiError {
-    fn from(error: ProposeError) -> Self {
-        match error {
-            ProposeError::Unavailable(_) => Self::unavailable(error),
             _ => Self::failed(error),
         }
     }

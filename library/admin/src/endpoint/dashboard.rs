@@ -12,7 +12,6 @@ use littleraft_dashboard::{Dashboard, Peers};
 
 use crate::announce::announced_address;
 use crate::http::Http;
-use crate::protocol::PORT_NAME;
 
 /// The other members, at the admin ports that they have announced.
 struct Members<M: RawStateMachine> {
@@ -37,7 +36,7 @@ impl<M: RawStateMachine> Peers for Members<M> {
             return Vec::new();
         };
         let others = status.members.iter().filter(|other| other.id != status.id);
-        let addresses = others.filter_map(|member| announced_address(member, PORT_NAME));
+        let addresses = others.filter_map(announced_address);
         addresses.collect()
     }
 

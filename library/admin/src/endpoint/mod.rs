@@ -22,12 +22,12 @@ use prometheus::Registry;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-pub use self::api::ApiError;
+use self::api::ApiError;
 use self::server::Server;
-use crate::announce::announce_port_of;
+use crate::announce::announce_port;
 use crate::http::Http;
 use crate::metrics::register_metrics;
-use crate::protocol::{PORT_NAME, RESPONSE_TIMEOUT};
+use crate::protocol::RESPONSE_TIMEOUT;
 
 const BODY_BYTES_MAX: usize = 16 << 10;
 
@@ -54,7 +54,6 @@ pub struct Admin {
     tls: Option<Tls>,
     allows_unauthenticated: bool,
     registry: Registry,
-    routes: Router,
 }
 
 /// The reason why an admin endpoint cannot start.
@@ -118,19 +117,12 @@ impl Admin {
         self
     }
 
-    /// Adds routes of the application, with the same credentials and limits as the admin API. They
-    /// are served before the replica has started, so give them a [`Builder::weak_replica`].
-    /// Their fallback is ignored.
-    pub fn routes(mut self, routes: Router) -> Self {
-        self.routes = self.routes.merge(routes.reset_fallback());
-        self
-    }
-
     /// Serves the endpoint of the replica that `builder` starts at `address`, on a thread of its
     /// own. It responds from now on, and its port is closed when the replica stops.
     ///
-    /// The replica [announces](crate::announce_port) the port, so that the command-line tool and
-    /// the dashboard find all members. It must be reachable at the host of the peer address.
+    /// The replica records the port in its [metadata](littleraft::membership::Member::metadata),
+    /// unless the application uses that, so that the command-line tool and the dashboard find all
+    /// members. The port must be reachable at the host of the peer address.
     ///
     /// # Errors
     /// Returns an error if there are no credentials, or the address cannot be bound.
@@ -160,7 +152,7 @@ impl Admin {
         let (builder, routes) = self.into_routes(builder)?;
         let replica = builder.weak_replica();
         let port = listener.local_addr()?.port();
-        let announce = announce_port_of(move || replica.upgrade(), PORT_NAME, port);
+        let announce = announce_port(move || replica.upgrade(), port);
         let mut stopped = routes.stopped.clone();
         Server::new(routes, tls, needs_certificate).spawn(listener, async move {
             tokio::spawn(announce);
@@ -222,7 +214,6 @@ impl Admin {
         let (builder, dashboard) = dashboard::attach(builder, http);
         let api = api::routes(replica.clone())
             .merge(backup::routes(replica.clone()))
-            .merge(self.routes)
             .route_layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
             .route_layer(from_fn(limit_time));
         let routes = Routes {

@@ -11,7 +11,7 @@ use prometheus::{Registry, TEXT_FORMAT, TextEncoder};
 
 use super::Stopped;
 use super::api::{ApiError, upgrade};
-use crate::ready::{probe_readiness, read_barrier};
+use crate::ready::probe_readiness;
 
 pub(super) fn routes<M: RawStateMachine>(
     replica: WeakReplica<M>,
@@ -38,8 +38,7 @@ async fn ready<M: RawStateMachine>(
     State(replica): State<WeakReplica<M>>,
 ) -> Result<&'static str, ApiError> {
     let replica = upgrade(&replica)?;
-    let probe = probe_readiness(|| replica.status(), || read_barrier(&replica));
-    probe
+    probe_readiness(&replica)
         .await
         .map_err(|reason| ApiError::unavailable(format!("{reason}\n")))?;
     Ok("ready\n")

@@ -1,10 +1,7 @@
 //! Tokens, and the routes that require them.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
 use axum::Router;
-use axum::routing::{get, post};
+use axum::routing::get;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use littleraft_admin::{Admin, ServeError, read_tokens};
 
@@ -16,14 +13,13 @@ const TIMING: &str = r#"{"heartbeat":{"secs":0,"nanos":30000000},"election":{"se
 const PRIORITY: &str = r#"{"set_priority":{"id":1,"priority":7}}"#;
 
 /// A valid request for each protected route, other than those of the dashboard.
-const API: [(&str, &str, &str); 7] = [
+const API: [(&str, &str, &str); 6] = [
     ("GET", "/status", ""),
     ("GET", "/members", ""),
     ("POST", "/members", PRIORITY),
     ("POST", "/leader", "1"),
     ("POST", "/timing", TIMING),
     ("GET", "/backup", ""),
-    ("POST", "/application", ""),
 ];
 const DASHBOARD: [&str; 6] = [
     "/dashboard",
@@ -48,11 +44,10 @@ pub enum Phase {
     Joining,
 }
 
-/// A replica whose endpoint has a route of the application.
+/// A replica with an admin endpoint.
 pub struct Service {
     pub node: Node<Counter>,
     is_joining: bool,
-    application_requests: Arc<AtomicUsize>,
     _server: Option<Server>,
     pub hosts: Hosts,
 }
@@ -62,10 +57,6 @@ impl Service {
         let is_nested = mount == Mount::Nested;
         let is_joining = phase == Phase::Joining;
         let hosts = Hosts::new();
-        let application_requests = Arc::<AtomicUsize>::default();
-        let requests = Arc::clone(&application_requests);
-        let handler = async move || requests.fetch_add(1, Ordering::SeqCst).to_string();
-        let admin = admin.routes(Router::new().route("/application", post(handler)));
         let builder = hosts.initial(1, if is_joining { 2 } else { 1 });
         let (node, _server) = if is_nested {
             let (builder, routes) = admin.attach(builder).unwrap();
@@ -86,7 +77,6 @@ impl Service {
         Self {
             node,
             is_joining,
-            application_requests,
             _server,
             hosts,
         }
@@ -104,8 +94,7 @@ impl Service {
             if !self.is_joining {
                 wait(self.node.read(|_| ()));
             }
-            let requests = self.application_requests.load(Ordering::SeqCst);
-            (self.node.status().membership(), requests)
+            self.node.status().membership()
         };
         let before = state();
         let dashboard = DASHBOARD.map(|path| ("GET", path, ""));
@@ -123,7 +112,7 @@ impl Service {
     pub fn assert_accepts(&self, client: &Client) {
         for (method, path, body) in API {
             // The other requests wait for a leader.
-            if !self.is_joining || ["/status", "/application"].contains(&path) {
+            if !self.is_joining || path == "/status" {
                 let response = client.request(method, path, body).unwrap();
                 assert!(response.code == 200, "{path}: {}", response.text());
             }
@@ -235,18 +224,6 @@ fn token_file_must_contain_a_token() {
     };
     assert_eq!(read("\n first \r\nsecond").unwrap(), ["first", "second"]);
     assert_contains(&read(" \n").unwrap_err().to_string(), "contains no token");
-}
-
-#[test]
-fn application_fallback_is_not_exposed() {
-    let with_fallback = || Router::new().fallback("private");
-    for mount in [Mount::OwnPort, Mount::Nested] {
-        let routes = with_fallback().nest("/inner", with_fallback());
-        let service = Service::start(admin().routes(routes), mount, Phase::Joining);
-        for path in ["/unknown", "/inner", "/inner/unknown"] {
-            assert_eq!(service.client().get(path).code, 404, "{path}");
-        }
-    }
 }
 
 #[test]

@@ -2,15 +2,12 @@
 
 use std::time::Duration;
 
-use littleraft::membership::MemberChange;
-use littleraft_admin::{announce_port, announced_address};
 use littleraft_test_support::{until, until_some};
 use serde_json::{Value, json};
 
 use crate::auth::{Mount, Phase, Service};
-use crate::fixture::http::runtime;
 use crate::fixture::machines::Counter;
-use crate::fixture::{Hosts, Node, address, admin, assert_contains, pin_leader, settle, wait};
+use crate::fixture::{Hosts, Node, admin, assert_contains, pin_leader, settle};
 
 fn column(output: &Value, name: &str) -> Vec<Value> {
     let members = output["members"].as_array().unwrap();
@@ -248,23 +245,4 @@ fn timing_is_read_and_changed() {
     assert_eq!(hosts.run_at(&first, "timing get --json").json(), expected);
     let timing = first.status().cluster_timing.unwrap();
     assert_eq!(timing.election, Duration::from_secs(2));
-}
-
-#[test]
-fn announcement_keeps_other_ports_and_application_metadata() {
-    let hosts = Hosts::new();
-    let [node] = hosts.cluster::<Counter, 1>();
-    let announce = |name| {
-        runtime().block_on(announce_port(node.replica.clone(), name, 8080));
-        node.status().members[0].clone()
-    };
-    let member = announce("client");
-    let announced = |name| announced_address(&member, name).unwrap();
-    assert_eq!(announced("client"), address(8080));
-    assert_eq!(announced("admin"), node.endpoint);
-
-    for metadata in ["zone=west", r#"{"rack": 4}"#, "client=1 primary"] {
-        wait(node.change_members(MemberChange::new().set_metadata(1, metadata)));
-        assert_eq!(announce("admin").metadata, metadata);
-    }
 }

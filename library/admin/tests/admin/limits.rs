@@ -1,31 +1,26 @@
 //! The limits on the size and the duration of a request.
 
-use std::future::pending;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::http::Request;
-use axum::routing::{get, post};
 use futures_util::stream;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::fixture::http::Client;
-use crate::fixture::machines::Counter;
-use crate::fixture::{Hosts, TIMEOUT, TOKEN, admin, assert_contains, serve};
+use crate::fixture::machines::{App, Counter};
+use crate::fixture::{Hosts, TIMEOUT, TOKEN, admin, serve, wait};
 
 const BYTES_MAX: usize = 16 << 10;
 
 #[test]
 fn oversized_body_is_rejected() {
     let hosts = Hosts::new();
-    let admin = admin().routes(Router::new().route("/application", post(async |_: Bytes| ())));
-    let (_builder, endpoint) = serve(hosts.initial::<Counter>(1, 1), admin);
+    let (_builder, endpoint) = serve(hosts.initial::<Counter>(1, 1), admin());
     let client = Client::anonymous(&endpoint).with_token();
     let code = |path, bytes| {
         client
@@ -33,8 +28,9 @@ fn oversized_body_is_rejected() {
             .unwrap()
             .code
     };
-    assert_eq!(code("/application", BYTES_MAX), 200);
-    for path in ["/members", "/leader", "/timing", "/application"] {
+    for path in ["/members", "/leader", "/timing"] {
+        // A body within the limit is parsed, and rejected as invalid JSON.
+        assert_eq!(code(path, BYTES_MAX), 400, "{path}");
         assert_eq!(code(path, BYTES_MAX + 1), 413, "{path}");
     }
 }
@@ -52,17 +48,9 @@ fn oversized_headers_are_rejected() {
 #[test]
 fn stalled_connections_block_neither_a_probe_nor_a_stream() {
     let hosts = Hosts::new();
-    let (sender, chunk) = watch::channel(());
-    let stream = async move || {
-        let mut chunk = chunk.clone();
-        Body::from_stream(stream::once(async move {
-            chunk.changed().await.map(|()| "end")
-        }))
-    };
-    let admin = admin().routes(Router::new().route("/stream", get(stream)));
-    let (_builder, endpoint) = serve(hosts.initial::<Counter>(1, 1), admin);
+    let (builder, endpoint) = serve(hosts.initial::<Counter>(1, 1), admin());
     let client = Client::anonymous(&endpoint);
-    let stream = client.clone().with_token().get("/stream");
+    let stream = client.clone().with_token().get("/dashboard/frames");
     // Unlike a silent connection, a stalled request gets a response if it times out.
     let stall = |_| {
         let mut stream = TcpStream::connect(&endpoint).unwrap();
@@ -79,25 +67,24 @@ fn stalled_connections_block_neither_a_probe_nor_a_stream() {
     assert_eq!(client.get("/health").code, 200);
     let response = stalled[0].read(&mut [0]);
     assert!(!matches!(response, Ok(1)), "the oldest connection was kept");
-    sender.send_replace(());
-    assert_contains(&stream.text(), "end");
+    // The stream must still deliver the frames of a replica that starts only now.
+    let replica = Counter::start(builder);
+    assert!(stream.lines().any(|line| line.contains(r#""id":"1""#)));
+    wait(replica.stop());
 }
 
 #[tokio::test(start_paused = true)]
-async fn stalled_handler_or_body_times_out() {
+async fn stalled_request_times_out() {
     let hosts = Hosts::new();
-    let admin = admin().routes(Router::new().route("/application", post(pending::<()>)));
-    let (_builder, routes) = admin.attach(hosts.initial::<Counter>(1, 1)).unwrap();
+    let (_builder, routes) = admin().attach(hosts.initial::<Counter>(1, 1)).unwrap();
     let service = TowerToHyperService::new(routes);
-    for path in ["/application", "/members"] {
-        let body = Body::from_stream(stream::pending::<std::io::Result<Bytes>>());
-        let request = Request::post(path)
-            .header("authorization", format!("Bearer {TOKEN}"))
-            .header("content-type", "application/json");
-        let started_at = Instant::now();
-        let response = timeout(10 * TIMEOUT, service.call(request.body(body).unwrap())).await;
-        // The tool would retry after 503, although the request may have had an effect.
-        assert_eq!(response.unwrap().unwrap().status(), 409, "{path}");
-        assert_eq!(started_at.elapsed(), Duration::from_secs(35));
-    }
+    let body = Body::from_stream(stream::pending::<std::io::Result<Bytes>>());
+    let request = Request::post("/members")
+        .header("authorization", format!("Bearer {TOKEN}"))
+        .header("content-type", "application/json");
+    let started_at = Instant::now();
+    let response = timeout(10 * TIMEOUT, service.call(request.body(body).unwrap())).await;
+    // The tool would retry after 503, although the request may have had an effect.
+    assert_eq!(response.unwrap().unwrap().status(), 409);
+    assert_eq!(started_at.elapsed(), Duration::from_secs(35));
 }
