@@ -333,7 +333,7 @@ impl Disk for CountingDisk {
     fn free_bytes(&self, dir: &Path) -> Option<u64> {
         RealDisk.free_bytes(dir)
     }
-    fn device(&self, path: &Path) -> Option<u64> {
+    fn device(&self, path: &Path) -> io::Result<Option<u64>> {
         RealDisk.device(path)
     }
     fn read_file(&self, path: &Path, limit: usize) -> io::Result<Vec<u8>> {

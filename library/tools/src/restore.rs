@@ -271,7 +271,10 @@ fn create_storage(
         let dir = dir.into();
         return Err(RecoverError::NotAMember { replica, dir });
     }
-    if env.disk.device(dir).is_some() {
+    let device = env.disk.device(dir).map_err(|error| {
+        StorageError::fatal(format!("cannot access {}: {error}", dir.display()))
+    })?;
+    if device.is_some() {
         return Err(RecoverError::Exists { dir: dir.into() });
     }
     let identity = Identity {

@@ -82,10 +82,16 @@ pub trait Disk: Send + Sync + 'static {
         None
     }
 
-    /// Returns the id of the file system that contains `path`, or `None` if `path` does not exist.
-    fn device(&self, path: &Path) -> Option<u64> {
-        let has_entries = || self.list(path).is_ok_and(|names| !names.is_empty());
-        (self.open(path).is_ok() || has_entries()).then_some(0)
+    /// Returns the id of the file system that contains the file or directory at `path`, or `None`
+    /// if it does not exist. The default implementation does not find an empty directory.
+    ///
+    /// # Errors
+    ///
+    /// Returns any other I/O error.
+    fn device(&self, path: &Path) -> io::Result<Option<u64>> {
+        let has_entries = if_found(self.list(path))?.is_some_and(|names| !names.is_empty());
+        let exists = has_entries || if_found(self.open(path))?.is_some();
+        Ok(exists.then_some(0))
     }
 
     /// Reads at most `limit` bytes of a file, which does not have to be writable.
@@ -201,4 +207,14 @@ pub(crate) fn is_out_of_files(error: &io::Error) -> bool {
     error
         .raw_os_error()
         .is_some_and(|code| OUT_OF_FILES.contains(&code))
+}
+
+/// Returns `None` if a lookup failed because the path names nothing of the expected type.
+pub(crate) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    use io::ErrorKind::{InvalidFilename, IsADirectory, NotADirectory, NotFound};
+
+    result.map(Some).or_else(|error| match error.kind() {
+        NotFound | NotADirectory | IsADirectory | InvalidFilename => Ok(None),
+        _ => Err(error),
+    })
 }

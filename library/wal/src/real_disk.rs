@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use fs4::FileExt;
 
-use crate::disk::{Disk, DiskFile, DiskLock};
+use crate::disk::{Disk, DiskFile, DiskLock, if_found};
 use crate::platform;
 
 /// The local file system.
@@ -93,8 +93,8 @@ impl Disk for RealDisk {
         fs4::available_space(or_current_dir(dir)).ok()
     }
 
-    fn device(&self, path: &Path) -> Option<u64> {
-        Some(platform::path_info(path).ok()?.device)
+    fn device(&self, path: &Path) -> io::Result<Option<u64>> {
+        if_found(platform::path_info(path).map(|info| info.device))
     }
 
     fn read_file(&self, path: &Path, limit: usize) -> io::Result<Vec<u8>> {

@@ -22,6 +22,8 @@ pub struct FaultyDisk {
     open_files: Arc<AtomicUsize>,
     /// A file that cannot be opened.
     pub unreadable: Option<PathBuf>,
+    /// A file or directory whose device cannot be looked up.
+    pub inaccessible: Option<PathBuf>,
     /// No snapshot file is created while this is locked.
     pub snapshot_gate: Arc<Mutex<()>>,
 }
@@ -36,6 +38,7 @@ impl FaultyDisk {
             append_hook: Arc::default(),
             open_files: Arc::default(),
             unreadable: None,
+            inaccessible: None,
             snapshot_gate: Arc::default(),
         }
     }
@@ -158,7 +161,10 @@ impl Disk for FaultyDisk {
         self.dir.is_some().then(|| self.free())
     }
 
-    fn device(&self, path: &Path) -> Option<u64> {
+    fn device(&self, path: &Path) -> io::Result<Option<u64>> {
+        if self.inaccessible.as_deref() == Some(path) {
+            return Err(io::Error::other("injected failure"));
+        }
         self.inner.device(path)
     }
 

@@ -44,7 +44,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
             storage.identity.member_id(),
             classify(machine, storage)?,
             self.member_file()?,
-        );
+        )?;
         let can_repair = self.repairer.is_some() && joiner.may_have_peers();
         match joiner.data {
             _ if joiner.may_import() => {}
@@ -67,7 +67,12 @@ impl<M: RawStateMachine> Lifecycle<M> {
         }
     }
 
-    pub(super) fn new_joiner(&self, id: MemberId, data: Data, file: Option<MemberFile>) -> Joiner {
+    pub(super) fn new_joiner(
+        &self,
+        id: MemberId,
+        data: Data,
+        file: Option<MemberFile>,
+    ) -> Result<Joiner, StartError> {
         let settings = self.env.settings.clone();
         let mut joiner = Joiner::new(
             settings,
@@ -77,10 +82,10 @@ impl<M: RawStateMachine> Lifecycle<M> {
             data,
         );
         if let (Some(file), Some(repairer)) = (file, &self.repairer) {
-            let is_repairing = file.is_repairing() && repairer.has_inner_copy();
-            joiner.remember(&file.members, repairer.member_file_path(), is_repairing);
+            let is_repairing = file.is_repairing() && repairer.has_inner_copy()?;
+            joiner.remember(&file.members, repairer.member_file_path()?, is_repairing);
         }
-        joiner
+        Ok(joiner)
     }
 
     /// Repeats the join request until a cluster lists this replica, or until it may found one. In

@@ -81,7 +81,7 @@ impl<M: RawStateMachine> Lifecycle<M> {
         backoff: Duration,
     ) -> Result<Admission, StartError> {
         let id = MemberId::new(self.env.settings.id, self.env.host.random());
-        let mut joiner = self.new_joiner(id, Data::Corrupt(file.identity.cluster), Some(file));
+        let mut joiner = self.new_joiner(id, Data::Corrupt(file.identity.cluster), Some(file))?;
         joiner.delay(self.env.host.after(backoff));
         match self.request_admission(&mut joiner, None).await? {
             Decision::Admitted(admission) => Ok(admission),

@@ -5,13 +5,13 @@ use std::path::{self, Path, PathBuf};
 
 use super::Repairer;
 use crate::error::StartError;
+use crate::storage::{device, is_present};
 
 impl Repairer {
     /// Checks the layout before any file is created.
     pub(crate) fn check_layout(&self) -> Result<(), StartError> {
-        let is_new = !["lock", "identity"]
-            .iter()
-            .any(|name| self.disk.device(&self.dir.join(name)).is_some());
+        let has_file = |name| is_present(&*self.disk, &self.dir.join(name));
+        let is_new = !has_file("lock")? && !has_file("identity")?;
         if let Some(file) = self.foreign_inner_copy().filter(|_| is_new) {
             return Err(StartError::Config(format!(
                 "{} would be overwritten; move it, or give the replica its own `data_dir`",
@@ -23,7 +23,7 @@ impl Repairer {
         };
         let problem = if resolve(&self.dir).join("snapshots").starts_with(&state) {
             "contains the replica's other files"
-        } else if self.is_mount_point(&state) {
+        } else if self.is_mount_point(&state)? {
             "is a mount point"
         } else {
             return Ok(());
@@ -35,12 +35,14 @@ impl Repairer {
         )))
     }
 
-    pub(super) fn is_mount_point(&self, dir: &Path) -> bool {
-        let parent = path::absolute(dir)
-            .ok()
-            .and_then(|dir| self.disk.device(dir.parent()?));
-        let own = self.disk.device(dir);
-        own.is_some() && own != parent
+    pub(super) fn is_mount_point(&self, dir: &Path) -> Result<bool, StartError> {
+        let Some(own) = device(&*self.disk, dir)? else {
+            return Ok(false);
+        };
+        match path::absolute(dir).ok().as_deref().and_then(Path::parent) {
+            Some(parent) => Ok(device(&*self.disk, parent)? != Some(own)),
+            None => Ok(true),
+        }
     }
 }
 

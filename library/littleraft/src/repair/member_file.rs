@@ -3,7 +3,7 @@
 //! There are two copies. The outer one, next to the data directory, survives the loss of that
 //! directory. The inner one can be written even if the parent directory is read-only.
 
-use std::path::{self, Path, PathBuf};
+use std::path::{self, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -113,9 +113,9 @@ impl Repairer {
         let file = self.read_either_copy()?;
         // A directory that still has the inner copy was moved deliberately.
         let was_mounted = file.as_ref().is_some_and(|file| file.is_mounted);
-        if was_mounted && !self.is_mount_point(&self.dir) && !self.has_inner_copy() {
+        if was_mounted && !self.is_mount_point(&self.dir)? && !self.has_inner_copy()? {
             let dir = self.dir.clone();
-            let member_file = self.member_file_path();
+            let member_file = self.member_file_path()?;
             return Err(StartError::NotMounted { dir, member_file });
         }
         Ok(file.filter(|file| file.others().next().is_some()))
@@ -138,9 +138,11 @@ impl Repairer {
     }
 
     /// Returns the path of the copy that an operator must delete to bootstrap a new cluster.
-    pub(crate) fn member_file_path(&self) -> PathBuf {
-        let outer = self.outer_path().filter(|path| self.exists(path));
-        outer.unwrap_or_else(|| self.inner_path())
+    pub(crate) fn member_file_path(&self) -> Result<PathBuf, StartError> {
+        match self.outer_path() {
+            Some(outer) if is_present(&*self.disk, &outer)? => Ok(outer),
+            _ => Ok(self.inner_path()),
+        }
     }
 
     /// Updates both copies, and returns a warning for each one that cannot be written. The outer
@@ -180,12 +182,8 @@ impl Repairer {
         (start != HEADER).then(|| self.inner_path())
     }
 
-    pub(crate) fn has_inner_copy(&self) -> bool {
-        self.exists(&self.inner_path())
-    }
-
-    fn exists(&self, path: &Path) -> bool {
-        self.disk.device(path).is_some()
+    pub(crate) fn has_inner_copy(&self) -> Result<bool, StartError> {
+        is_present(&*self.disk, &self.inner_path())
     }
 
     fn inner_path(&self) -> PathBuf {

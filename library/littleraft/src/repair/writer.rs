@@ -150,10 +150,13 @@ impl MemberFileWriter {
                 }
             }
         }
+        // A failed lookup must not erase the record that the directory is a mount point.
+        let was_mounted = self.file.as_ref().is_some_and(|file| file.is_mounted);
+        let is_mounted = self.repairer.is_mount_point(&self.repairer.dir);
         let mut file = MemberFile {
             identity: self.identity,
             members,
-            is_mounted: self.repairer.is_mount_point(&self.repairer.dir),
+            is_mounted: is_mounted.unwrap_or(was_mounted),
             repairs: self.file.take().map_or_else(Vec::new, |file| file.repairs),
         };
         if has_role {
@@ -208,5 +211,47 @@ impl MemberFileWriter {
         let old_data = record.old_data.as_ref();
         repair.old_data = old_data.map(|name| self.repairer.dir.join(name));
         repair
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use littleraft_core::Member;
+    use littleraft_test_support::FaultyDisk;
+    use littleraft_wal::Disk;
+
+    use super::*;
+    use crate::error::StartError;
+
+    #[test]
+    fn failed_lookup_keeps_the_record_of_a_mount_point() {
+        let mut disk = FaultyDisk::in_memory();
+        disk.create_dir("/data".as_ref()).unwrap();
+        disk.inaccessible = Some("/data".into());
+        let repairer = Repairer::on(Arc::new(disk), "/data");
+        let identity = Identity {
+            cluster: 1,
+            replica: 1.into(),
+            directory_id: 1,
+        };
+        let members = Membership::initial([Member {
+            directory_id: Some(identity.directory_id),
+            ..Member::voter(1, "1")
+        }]);
+        let file = MemberFile {
+            identity,
+            members: members.clone(),
+            is_mounted: true,
+            repairs: Vec::new(),
+        };
+
+        let mut writer = MemberFileWriter::new(repairer.clone(), identity, Some(file));
+        assert!(writer.update(members, Duration::ZERO).is_empty());
+        assert!(writer.file.unwrap().is_mounted);
+        // The next start cannot determine whether the volume is still mounted.
+        let error = repairer.member_file().unwrap_err();
+        assert!(matches!(error, StartError::Io { .. }), "{error}");
     }
 }

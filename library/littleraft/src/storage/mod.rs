@@ -256,27 +256,23 @@ pub(crate) fn append_to(
     result
 }
 
-/// Returns whether a file exists. Unlike [`Disk::device`], it fails after an I/O error.
+/// Returns the [device](Disk::device) of a file or directory, or `None` if it does not exist.
 ///
 /// A directory that this user cannot search counts as empty. If it is the data directory, opening
 /// the log fails later, with a better message.
-pub(crate) fn is_present(disk: &dyn Disk, path: &Path) -> Result<bool, StartError> {
-    use io::ErrorKind::{InvalidFilename, NotADirectory, NotFound, PermissionDenied};
+pub(crate) fn device(disk: &dyn Disk, path: &Path) -> Result<Option<u64>, StartError> {
+    disk.device(path).or_else(|error| match error.kind() {
+        io::ErrorKind::PermissionDenied => Ok(None),
+        _ => Err(StartError::io(
+            format!("cannot access {}", path.display()),
+            error,
+        )),
+    })
+}
 
-    if disk.device(path).is_some() {
-        return Ok(true);
-    }
-    // `device` hides its error, so repeat the lookup.
-    let Err(error) = disk.read_file(path, 0) else {
-        return Ok(true);
-    };
-    match error.kind() {
-        NotFound | NotADirectory | InvalidFilename | PermissionDenied => Ok(false),
-        _ => {
-            let context = format!("cannot access {}", path.display());
-            Err(StartError::io(context, error))
-        }
-    }
+/// Returns whether a file or directory exists, with the same rules as [`device`].
+pub(crate) fn is_present(disk: &dyn Disk, path: &Path) -> Result<bool, StartError> {
+    Ok(device(disk, path)?.is_some())
 }
 
 pub(crate) fn open_failed(error: WalError) -> StorageError {

@@ -172,6 +172,7 @@ fn full_disk_rejects_proposals_and_recovers() {
     assert_eq!(wait(replica.propose("1".into())), Ok(1));
     until_some("the second segment is preallocated", || {
         disk.device(Path::new("little-raft-1/0000000000000002.wal"))
+            .unwrap()
     });
     disk.fill();
     let mut count = wait(replica.propose(vec![0; 1 << 20].into()))

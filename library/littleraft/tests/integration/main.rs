@@ -21,6 +21,7 @@ mod durable;
 mod durable_machine;
 mod encoding;
 mod events;
+mod failed_lookups;
 mod failures;
 mod files;
 mod format_compatibility;

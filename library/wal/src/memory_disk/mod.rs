@@ -84,8 +84,8 @@ impl Disk for MemoryDisk {
         Ok(Box::new(FileLock::acquire(file)?))
     }
 
-    fn device(&self, path: &Path) -> Option<u64> {
-        self.tree.lock().exists(path).then_some(0)
+    fn device(&self, path: &Path) -> io::Result<Option<u64>> {
+        Ok(self.tree.lock().exists(path).then_some(0))
     }
 
     fn remove_dir(&self, dir: &Path) -> io::Result<()> {

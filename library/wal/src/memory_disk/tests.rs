@@ -81,8 +81,8 @@ fn directory_is_renamed_and_removed_with_its_contents() -> io::Result<()> {
     assert_eq!(disk.list(path("."))?, ["dir.other", "new"]);
     assert!(file.is_at(path("new/file"))?);
     disk.remove_dir(path("new"))?;
-    assert_eq!(disk.device(path("new/file")), None);
-    assert_eq!(disk.device(path("dir.other")), Some(0));
+    assert_eq!(disk.device(path("new/file")).unwrap(), None);
+    assert_eq!(disk.device(path("dir.other")).unwrap(), Some(0));
     let created = disk.create(path("new/file"));
     assert_eq!(error_kind(created), Some(ErrorKind::NotFound));
     disk.remove_dir(path("new"))

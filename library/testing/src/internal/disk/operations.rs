@@ -125,13 +125,13 @@ impl Disk for SimDisk {
         Ok(())
     }
 
-    fn device(&self, path: &Path) -> Option<u64> {
+    fn device(&self, path: &Path) -> io::Result<Option<u64>> {
         let state = self.state();
         if state.is_mounted && path == Path::new(LOG_DIR) {
-            return Some(1);
+            return Ok(Some(1));
         }
         let exists = state.live.keys().any(|file| file.starts_with(path));
-        (exists || path.parent().is_none()).then_some(0)
+        Ok((exists || path.parent().is_none()).then_some(0))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
