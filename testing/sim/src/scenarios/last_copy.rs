@@ -11,7 +11,7 @@ use super::commits::{TIMEOUT_NANOS, commit_through, commit_while_partitioned};
 use super::restored_member;
 use crate::checks::LogImage;
 use crate::clock::{MILLI, SECOND};
-use crate::driver::run_for;
+use crate::driver::{run_for, run_until};
 use crate::events::SimEvent;
 use crate::fault::Fault;
 use crate::report::Violation;
@@ -121,7 +121,10 @@ fn wipe_majority(world: &mut World<'_, impl Simulated>, voters: Vec<u64>) -> Res
     let initial = world.initial_members.len();
     wiped.retain(|id| *id <= initial as u64);
     wiped.truncate(majority);
-    if wiped.len() < majority || wiped.len() == initial || !is_synced(world, last) {
+    if wiped.len() < majority || wiped.len() == initial {
+        return Ok(());
+    }
+    if !run_until(world, |world| is_synced(world, last))? {
         return Ok(());
     }
     world.log_event(format!("{wiped:?} are wiped, and {last} has all data"));
