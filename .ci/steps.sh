@@ -49,12 +49,15 @@ forbid_skipped_tests() {
 }
 
 print_times() {
-  awk -v total=$SECONDS '
+  awk -v total=$SECONDS -v budget="${cpu_budget_minutes:-}" '
     function clock(seconds) { return sprintf("%d:%02d", seconds / 60, seconds % 60) }
     function row(a, b, c, d) { printf "%-24s %7s %7s  %s\n", a, b, c, d }
     BEGIN { print ""; row("step", "time", "CPU", "result") }
     { row($1, clock($2), clock($3 + $4), $5); cpu += $3 + $4 }
-    END { row("total", clock(total), clock(cpu), "") }' "$logs/times"
+    END {
+      row("total", clock(total), clock(cpu), "")
+      if (budget) printf "\n%.1f CPU-minutes (budget: %d)\n", cpu / 60, budget
+    }' "$logs/times"
 }
 
 finish() {
