@@ -17,33 +17,30 @@ impl Segment {
     pub fn open(dir: &Path, range: Range<u64>) -> io::Result<Self> {
         let path = path(dir, range.start);
         if !path.try_exists()? || path.metadata()?.len() < range.end - range.start {
-            return Err(corrupt(format!(
-                "{} is missing or truncated",
-                path.display()
-            )));
+            let message = format!("{} is missing or truncated", path.display());
+            return Err(corrupt(message));
         }
         let file = File::open(path)?;
         Ok(Self { file, range })
     }
 
-    /// Returns the lines from `offset` on, or `None` if no line starts there.
-    pub fn lines(&mut self, offset: u64) -> io::Result<Option<impl BufRead>> {
-        let position = offset - self.range.start;
+    /// Returns whether a record starts at this offset, which must be in the segment.
+    pub fn starts_record(&mut self, offset: u64) -> io::Result<bool> {
         let mut previous = [b'\n'];
-        self.file
-            .seek(SeekFrom::Start(position.saturating_sub(1)))?;
-        if position > 0 {
-            self.file.read_exact(&mut previous)?;
+        if offset > self.range.start {
+            self.lines(offset - 1)?.read_exact(&mut previous)?;
         }
-        let lines = BufReader::new((&self.file).take(self.range.end - offset));
-        Ok((previous == *b"\n").then_some(lines))
+        Ok(previous == *b"\n")
+    }
+
+    pub fn lines(&mut self, offset: u64) -> io::Result<impl BufRead> {
+        self.file.seek(SeekFrom::Start(offset - self.range.start))?;
+        Ok(BufReader::new((&self.file).take(self.range.end - offset)))
     }
 
     /// Copies the segment and verifies it, so that corruption does not spread to another replica.
     pub fn copy_to(&mut self, out: &mut impl io::Write) -> io::Result<()> {
-        let mut lines = self
-            .lines(self.range.start)?
-            .expect("a segment starts with a line");
+        let mut lines = self.lines(self.range.start)?;
         while let Some(record) = read_record(&mut lines)? {
             out.write_all(encode(&record).as_bytes())?;
         }

@@ -110,70 +110,54 @@ impl Log {
     }
 
     pub fn read(&self, offset: u64) -> io::Result<Result<Page, Rejection>> {
-        let mut page = Page {
-            records: Vec::new(),
-            next: offset,
-        };
         let first = self.state.first();
         if offset < first {
             return Ok(Err(Rejection::Removed { first }));
-        } else if offset == self.end() {
-            return Ok(Ok(page));
         }
-        let invalid = Rejection::InvalidOffset { end: self.end() };
-        let Some(range) = self
-            .state
-            .segments
-            .iter()
-            .find(|range| range.contains(&offset))
-        else {
-            return Ok(Err(invalid));
-        };
-        let mut segment = Segment::open(&self.dir, range.clone())?;
-        let Some(mut lines) = segment.lines(offset)? else {
-            return Ok(Err(invalid));
-        };
-        while page.next - offset < PAGE_BYTES
-            && let Some(record) = read_record(&mut lines)?
+        let mut records = Vec::new();
+        let mut next = offset;
+        let mut ranges = self.state.segments.iter();
+        if let Some(range) = ranges.find(|range| range.contains(&offset))
+            && let mut segment = Segment::open(&self.dir, range.clone())?
+            && segment.starts_record(offset)?
         {
-            page.next += encode(&record).len() as u64;
-            page.records.push(record);
+            let mut lines = segment.lines(offset)?;
+            while next - offset < PAGE_BYTES
+                && let Some(record) = read_record(&mut lines)?
+            {
+                next += encode(&record).len() as u64;
+                records.push(record);
+            }
+        } else if offset != self.end() {
+            return Ok(Err(Rejection::InvalidOffset { end: self.end() }));
         }
-        Ok(Ok(page))
+        Ok(Ok(Page { records, next }))
     }
 
     fn append(&mut self, batch: Batch) -> io::Result<Result<u64, Rejection>> {
-        let Batch {
-            producer,
-            sequence,
-            lines,
-        } = batch;
-        let checksum = crc32c::crc32c(lines.as_bytes());
-        let last = self.state.producers.get(&producer);
-        let expected = last.map_or(1, |last| last.sequence + 1);
-        let rejection = match last {
-            Some(last) if last.sequence == sequence && last.checksum == checksum => {
-                return Ok(Ok(last.offset));
-            }
-            _ if sequence != expected => Rejection::Sequence { expected },
-            _ if lines.is_empty() => Rejection::Empty,
-            None if producer.len() > NAME_BYTES_MAX => Rejection::LongName,
-            None if self.state.producers.len() >= PRODUCERS_MAX => Rejection::TooManyProducers,
-            _ => {
-                let offset = self.end();
-                self.write(&lines.split_terminator('\n').map(encode).collect::<String>())?;
-                self.state.producers.insert(
-                    producer,
-                    LastBatch {
-                        sequence,
-                        checksum,
-                        offset,
-                    },
-                );
-                return Ok(Ok(offset));
-            }
+        let new = LastBatch {
+            sequence: batch.sequence,
+            checksum: crc32c::crc32c(batch.lines.as_bytes()),
+            offset: self.end(),
         };
-        Ok(Err(rejection))
+        let last = self.state.producers.get(&batch.producer);
+        let expected = last.map_or(1, |last| last.sequence + 1);
+        Ok(match last {
+            // This is a retry.
+            Some(last) if last.sequence == new.sequence && last.checksum == new.checksum => {
+                Ok(last.offset)
+            }
+            _ if batch.sequence != expected => Err(Rejection::Sequence { expected }),
+            _ if batch.lines.is_empty() => Err(Rejection::Empty),
+            None if batch.producer.len() > NAME_BYTES_MAX => Err(Rejection::LongName),
+            None if self.state.producers.len() >= PRODUCERS_MAX => Err(Rejection::TooManyProducers),
+            _ => {
+                let lines: String = batch.lines.split_terminator('\n').map(encode).collect();
+                self.write(&lines)?;
+                self.state.producers.insert(batch.producer, new);
+                Ok(new.offset)
+            }
+        })
     }
 
     /// Changes the state only after the write has succeeded, because a failed `apply` is retried.
