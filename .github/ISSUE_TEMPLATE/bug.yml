@@ -1,5 +1,5 @@
 name: Bug report
-description: The library or a program does not behave as documented.
+description: The library or the server does not behave as documented.
 labels: [bug]
 body:
   - type: markdown

@@ -38,7 +38,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: cargo test --workspace
-      - run: cargo test --workspace --test machines
+      - run: cargo test --workspace --test machines --test seeds --test testing
       - run: server/run-tests
       - run: server/run-tests --test load
 
@@ -53,4 +53,4 @@ jobs:
       - run: git config --global core.autocrlf false
       - uses: actions/checkout@v4
       - run: cargo test --workspace --exclude littleraft-benches --exclude littleraft-demo --exclude littleraft-docs
-      - run: cargo test -p littleraft-sim --test machines
+      - run: cargo test -p littleraft-sim -p littleraft-examples --test machines --test seeds --test testing
