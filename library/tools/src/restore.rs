@@ -159,8 +159,7 @@ impl Restoration {
 /// returns the new cluster id.
 ///
 /// For an ordinary backup, [`Builder::import`](littleraft::Builder::import) is simpler. Use this
-/// function to skip the checks before a bootstrap, or to restore every member without a snapshot
-/// transfer.
+/// function to restore every member without a snapshot transfer.
 ///
 /// Call it at least for the member with the lowest id, and then start all members as usual. Others
 /// either start empty and receive a snapshot, or are restored with [`Restoration`]s that differ

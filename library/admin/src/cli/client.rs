@@ -48,8 +48,7 @@ struct TlsArgs {
     #[arg(long, global = true, env = "LITTLE_RAFT_PEER_KEY_FILE")]
     #[arg(requires = "peer_cert_file", help_heading = "TLS")]
     peer_key_file: Option<PathBuf>,
-    /// CA certificates (PEM). Replicas and administrative commands must present a certificate
-    /// signed by one of them
+    /// CA certificates for verifying the replicas (PEM)
     #[arg(long, global = true, env = "LITTLE_RAFT_PEER_TRUSTED_CA_FILE")]
     #[arg(requires = "peer_cert_file", help_heading = "TLS")]
     peer_trusted_ca_file: Option<PathBuf>,
