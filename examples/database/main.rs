@@ -33,7 +33,7 @@
 //!
 //! The limits end a query that runs away by mistake, but a hostile one can still exhaust the memory
 //! of all replicas while SQLite compiles it. Serve only trusted clients. This program has no
-//! authentication, so it listens only on loopback, with Raft on ports 7301 to 7303.
+//! authentication, so it listens only on loopback, with Raft on ports 7211 to 7213.
 
 mod sql;
 mod store;
@@ -70,7 +70,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let listener = TcpListener::bind(&address).await;
     let listener = listener.map_err(|error| format!("cannot listen on {address}: {error}"))?;
     let replica = Replica::builder(id)
-        .members([1, 2, 3].map(|id| (id, format!("127.0.0.1:730{id}"))))
+        .members([1, 2, 3].map(|id| (id, format!("127.0.0.1:721{id}"))))
         .data_dir(format!("database-{id}"))
         .start_durable(Database::open)?;
     let routes = Router::new()

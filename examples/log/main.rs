@@ -34,7 +34,7 @@
 //! Kill any replica, and the other two continue. Restart it, and it catches up, even if you have
 //! deleted its directory.
 //!
-//! There is no authentication, so it listens only on loopback, with Raft on ports 7401 to 7403.
+//! There is no authentication, so it listens only on loopback, with Raft on ports 7221 to 7223.
 
 mod segment;
 mod store;
@@ -71,7 +71,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let listener = TcpListener::bind(&address).await;
     let listener = listener.map_err(|error| format!("cannot listen on {address}: {error}"))?;
     let replica = Replica::builder(id)
-        .members([1, 2, 3].map(|id| (id, format!("127.0.0.1:740{id}"))))
+        .members([1, 2, 3].map(|id| (id, format!("127.0.0.1:722{id}"))))
         .data_dir(format!("log-{id}"))
         .start_durable(Log::open)?;
     let routes = Router::new()

@@ -43,8 +43,9 @@ pub(crate) struct PendingChange {
 
 /// A pending leadership transfer.
 pub(crate) struct Transfer {
-    /// The replica that received the request, if it claimed to be the leader, and the latest term
-    /// that had a leader at that time.
-    pub(crate) former: Option<(u64, u64)>,
+    /// The replica that received the request, if it claimed to be the leader.
+    pub(crate) former_leader: Option<u64>,
+    /// The latest term that had a leader at that time.
+    pub(crate) term: u64,
     pub(crate) pending: Pending<ReplicaId, TransferError>,
 }

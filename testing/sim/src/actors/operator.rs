@@ -208,13 +208,14 @@ pub(crate) fn poll_transfers(world: &mut World<'_, impl Simulated>) {
             continue;
         };
         world.reach("leadership transfer completed");
-        let first_term = match transfer.former {
-            Some((former, term)) if former == leader.0 => term + 1,
-            _ => 0,
+        let former = transfer.former_leader;
+        let first_term = if former == Some(leader.0) {
+            transfer.term + 1
+        } else {
+            0
         };
         let mut leaders = world.leaders.range(first_term..);
         if !leaders.any(|(_, known)| *known == leader.0) {
-            let former = transfer.former.map(|(id, _)| id);
             let text = format!(
                 "replica {leader} was reported as the successor of {former:?}, but did not take \
                  over"

@@ -147,13 +147,17 @@ impl<M: Simulated> World<'_, M> {
     /// Requests a transfer, and records what is needed to check its result.
     pub(crate) fn request_transfer(&mut self, id: u64, to: Option<ReplicaId>) {
         let term = self.leaders.keys().next_back().copied().unwrap_or(0);
-        let former = self.claims_leadership(id).then_some((id, term));
+        let former_leader = self.claims_leadership(id).then_some(id);
         let pending = self.with_process(
             id,
             |process| each!(&process.replica, replica => replica.transfer_leadership(to)),
         );
         if let Some(pending) = pending {
-            self.operator.transfers.push(Transfer { former, pending });
+            self.operator.transfers.push(Transfer {
+                former_leader,
+                term,
+                pending,
+            });
         }
     }
 }
