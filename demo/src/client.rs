@@ -55,10 +55,6 @@ impl Client {
         self.post(id, "remove", member).await
     }
 
-    pub async fn set_partitioned(&self, id: u64, is_partitioned: bool) -> io::Result<()> {
-        self.post(id, "partition", is_partitioned).await
-    }
-
     pub fn url(&self, id: u64, path: &str) -> String {
         format!("http://{}/{path}", self.ports.http(id))
     }

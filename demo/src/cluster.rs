@@ -12,6 +12,7 @@ use crate::error::DemoError;
 use crate::ports::{ID_MAX, Ports};
 use crate::process::Process;
 use crate::replica::Settings;
+use crate::transport::partition_file;
 
 pub const INITIAL_MEMBERS: [u64; 3] = [1, 2, 3];
 /// The number of replicas that fit on the dashboard.
@@ -60,12 +61,15 @@ impl Cluster {
             id,
             ports: self.ports,
             data_dir: self.disk(id).join("data"),
+            partitions: self.dir.clone(),
             members: if INITIAL_MEMBERS.contains(&id) {
                 INITIAL_MEMBERS.into()
             } else {
                 others.collect()
             },
         };
+        let connected = self.set_partition_file(id, false);
+        connected.map_err(DemoError::system("end a partition"))?;
         let process = Process::start(&settings, &self.dir.join(format!("replica-{id}.log")));
         let process = process.map_err(DemoError::system("start a replica"))?;
         state.replicas.insert(id, Some((process, Condition::Runs)));
@@ -125,14 +129,24 @@ impl Cluster {
         self.set_condition(id, condition, |process| process.set_paused(is_paused))
     }
 
-    pub async fn set_partitioned(&self, id: u64, is_partitioned: bool) -> io::Result<()> {
-        self.client.set_partitioned(id, is_partitioned).await?;
+    pub fn set_partitioned(&self, id: u64, is_partitioned: bool) -> io::Result<()> {
         let condition = if is_partitioned {
             Condition::CutOff
         } else {
             Condition::Runs
         };
-        self.set_condition(id, condition, |_| Ok(()))
+        self.set_condition(id, condition, |_| {
+            self.set_partition_file(id, is_partitioned)
+        })
+    }
+
+    fn set_partition_file(&self, id: u64, should_exist: bool) -> io::Result<()> {
+        let file = partition_file(&self.dir, &self.ports.raft(id).to_string());
+        match (file.try_exists()?, should_exist) {
+            (false, true) => fs::write(file, ""),
+            (true, false) => fs::remove_file(file),
+            _ => Ok(()),
+        }
     }
 
     fn set_condition(

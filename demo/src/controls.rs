@@ -89,12 +89,12 @@ pub async fn perform(cluster: &Cluster, action: Action) -> ActionResult<Outcome>
         }
         Action::CutOff { replica } => {
             let id = find_in(cluster, &replica, Condition::Runs)?;
-            cluster.set_partitioned(id, true).await?;
+            cluster.set_partitioned(id, true)?;
             announce(cluster, id, true, "was partitioned", "已与其他副本断开")
         }
         Action::Mend { replica } => {
             let id = find_in(cluster, &replica, Condition::CutOff)?;
-            cluster.set_partitioned(id, false).await?;
+            cluster.set_partitioned(id, false)?;
             announce(cluster, id, false, "was reconnected", "已恢复连接")
         }
         Action::Replace { replica } => {

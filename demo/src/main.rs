@@ -15,6 +15,7 @@ mod process;
 mod replica;
 mod store;
 mod tour;
+mod transport;
 mod workload;
 
 use std::io::{self, IsTerminal};

@@ -9,7 +9,6 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use littleraft::Replica;
 use littleraft::membership::MemberChange;
-use littleraft::testing::Partition;
 use littleraft_dashboard::Dashboard;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
@@ -17,6 +16,7 @@ use tokio::net::TcpListener;
 use crate::error::DemoError;
 use crate::ports::Ports;
 use crate::store::{Put, Store};
+use crate::transport::Partitionable;
 
 /// The settings of a child process, which it receives as an argument in JSON.
 #[derive(Serialize, Deserialize)]
@@ -24,6 +24,8 @@ pub struct Settings {
     pub id: u64,
     pub ports: Ports,
     pub data_dir: PathBuf,
+    /// The directory of the files that partition replicas.
+    pub partitions: PathBuf,
     /// The initial members, or the members to contact if `id` is not among them.
     pub members: Vec<u64>,
 }
@@ -46,15 +48,14 @@ pub async fn run(settings: &str) -> Result<(), DemoError> {
         id,
         ports,
         data_dir,
+        partitions,
         members,
     } = settings.map_err(DemoError::system("parse the settings"))?;
     exit_with_parent();
     tracing_subscriber::fmt().with_ansi(false).init();
 
-    let partition = Partition::default();
-    let builder = Replica::builder(id)
-        .data_dir(data_dir)
-        .partition(&partition);
+    let transport = Partitionable::new(ports.raft(id).to_string(), partitions);
+    let builder = Replica::builder(id).data_dir(data_dir).cluster(transport);
     let builder = if members.contains(&id) {
         builder.members(members.iter().map(|&id| (id, ports.raft(id))))
     } else {
@@ -71,7 +72,6 @@ pub async fn run(settings: &str) -> Result<(), DemoError> {
         .route("/status", get(status))
         .route("/remove", post(remove))
         .with_state(replica.clone())
-        .route("/partition", post(set_partition).with_state(partition))
         .nest_service("/dashboard", dashboard);
     let listener = TcpListener::bind(ports.http(id)).await;
     let listener = listener.map_err(DemoError::system("bind the replica's HTTP port"))?;
@@ -123,15 +123,6 @@ async fn remove(State(replica): Handle, Json(id): Json<u64>) -> HttpResult<()> {
     }
     let changed = replica.change_members(MemberChange::new().remove(id));
     respond(changed.await.map(drop))
-}
-
-async fn set_partition(State(partition): State<Partition>, Json(is_on): Json<bool>) -> Json<()> {
-    if is_on {
-        partition.cut_off();
-    } else {
-        partition.heal();
-    }
-    Json(())
 }
 
 fn respond<T>(result: Result<T, impl ToString>) -> HttpResult<T> {

@@ -1,4 +1,4 @@
-//! Tests for the state machine checks in `littleraft::testing`.
+//! Tests for the state machine checks in `littleraft_testing`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;

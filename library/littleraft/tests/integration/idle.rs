@@ -4,7 +4,6 @@ use littleraft::Replica;
 use littleraft::error::{JoinError, JoinRejection, MembersError, StartError, Unavailable};
 use littleraft::membership::MemberChange;
 use littleraft::request::ProposeOptions;
-use littleraft::testing::Partition;
 use littleraft_core::join::JoinOutcome;
 use littleraft_core::message::Body;
 use littleraft_tools::recover::{Recovery, recover_cluster};
@@ -78,17 +77,16 @@ fn wrong_initial_members_can_be_corrected() {
 #[test]
 fn initialize_after_a_lost_volume_rejoins() {
     let hosts = Hosts::new();
-    let partition = Partition::default();
     let [first, second, _third] = initialized(&hosts);
     stop([first]);
     hosts.wipe(1);
 
-    partition.cut_off();
-    let first = hosts.start(hosts.idle(1).partition(&partition));
+    hosts.hub().isolate(1);
+    let first = hosts.start(hosts.idle(1));
     let initialized = first.initialize(hosts.members(3));
     let proposed = first.propose("next".into());
     await_joining(&first, &JoinError::MissingMembers(vec![2.into(), 3.into()]));
-    partition.heal();
+    hosts.hub().heal();
     wait(initialized).unwrap();
     assert_eq!(wait(proposed), Ok(2));
     assert_eq!(commands(&second), [FIRST, "next"]);
