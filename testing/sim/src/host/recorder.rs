@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::{io, mem};
 
 use littleraft::error::{StartError, StopReason};
-use littleraft::internal::{Corruption, Injector, Observation};
+use littleraft::internal::{Injector, Observation};
 use littleraft::transport::{Cluster, Inbox, Message};
 use littleraft_core::{Fetch, MemberId, Outputs, Raft, RaftEvent, Write};
 use littleraft_wal::Error as WalError;
@@ -26,7 +26,7 @@ pub(crate) enum Record {
     /// Messages were sent outside a step.
     Sent(Outbox),
     Stopping(StopReason),
-    Repairing(Corruption),
+    Repairing(StopReason),
     Ended(StartError),
 }
 

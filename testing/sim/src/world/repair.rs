@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use littleraft::error::StartError;
-use littleraft::internal::{Corruption, MemberFile, Repairer};
+use littleraft::error::{StartError, StopReason};
+use littleraft::internal::{MemberFile, Repairer};
 use littleraft_core::{Member, ReplicaId};
 use littleraft_testing::internal::disk::{LOG_DIR, MACHINE_DIR};
 
@@ -47,7 +47,7 @@ impl<M: Simulated> World<'_, M> {
     }
 
     /// Handles a replica that is about to begin a repair.
-    pub(super) fn handle_repair(&mut self, id: u64, corruption: &Corruption) {
+    pub(super) fn handle_repair(&mut self, id: u64, corruption: &StopReason) {
         if self.process(id).phase == Phase::Member {
             self.host(id).joiner = None;
         } else {

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use littleraft::error::StartError;
-use littleraft::internal::{Corruption, Injector, persisted_meta};
+use littleraft::error::{StartError, StorageError};
+use littleraft::internal::{Injector, persisted_meta};
 use littleraft::raw::Kind;
 use littleraft_core::join::JoinRejection;
 use littleraft_core::{Raft, SnapshotMeta};
@@ -160,7 +160,10 @@ impl<M: Simulated> World<'_, M> {
 
     pub(super) fn handle_start_error(&mut self, id: u64, error: &StartError) {
         let text = error.to_string();
-        let is_corrupt = Corruption::of_start(error).is_some();
+        let is_corrupt = matches!(
+            error,
+            StartError::Storage(StorageError::Corrupt(_)) | StartError::CorruptState(_)
+        );
         let needs_operator = is_corrupt && !self.hosts[&id].setup.is_self_healing;
         let is_misplaced = matches!(
             error,

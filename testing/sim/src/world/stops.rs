@@ -3,7 +3,6 @@
 use std::panic::resume_unwind;
 
 use littleraft::error::{StartError, StopReason};
-use littleraft::internal::Corruption;
 
 use super::World;
 use crate::clock::MILLI;
@@ -110,7 +109,7 @@ impl<M: Simulated> World<'_, M> {
 
     /// Handles a member that stopped with an error.
     fn handle_failure(&mut self, id: u64, reason: &StopReason) {
-        let is_repairable = Corruption::of(reason).is_some();
+        let is_repairable = matches!(reason, StopReason::Corrupt(_) | StopReason::CorruptState(_));
         if self.hosts[&id].disk.has_failed_operation() && !is_repairable {
             // It is restarted once its workers have finished.
             return self.record_fault();
