@@ -44,6 +44,11 @@ impl Running {
         }
     }
 
+    /// Returns the dashboard's port. The HTTP port of each replica follows at the offset of its ID.
+    fn port(&self) -> u16 {
+        self.address.rsplit_once(':').unwrap().1.parse().unwrap()
+    }
+
     /// HTTP/1.0 avoids chunked encoding.
     fn send(&self, request: &str, body: &str) -> BufReader<TcpStream> {
         let mut stream = TcpStream::connect(&self.address).unwrap();
@@ -140,10 +145,26 @@ fn buttons_break_and_replace_replicas() {
 }
 
 #[test]
+fn partitioned_replica_loses_its_leader() {
+    let demo = Running::start();
+    let has_leader = || {
+        let mut stream = TcpStream::connect(("127.0.0.1", demo.port() + 2)).unwrap();
+        stream.write_all(b"GET /status HTTP/1.0\r\n\r\n").unwrap();
+        !std::io::read_to_string(stream)
+            .unwrap()
+            .contains(r#""leader":null"#)
+    };
+    demo.await_replicas(&["1", "2", "3"].map(|id| (id, Condition::Runs)));
+    demo.click("cut-off", "2");
+    until("replica 2 to lose its leader", || !has_leader());
+    demo.click("mend", "2");
+    until("replica 2 to find the leader", has_leader);
+}
+
+#[test]
 fn replicas_exit_when_the_demo_is_killed() {
     let demo = Running::start();
-    let port: u16 = demo.address.rsplit_once(':').unwrap().1.parse().unwrap();
-    let connect = |id| TcpStream::connect(("127.0.0.1", port + id));
+    let connect = |id| TcpStream::connect(("127.0.0.1", demo.port() + id));
     let connections = [1, 2, 3].map(|id| {
         until("a replica to start", || connect(id).is_ok());
         connect(id).unwrap()

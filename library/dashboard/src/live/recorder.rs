@@ -15,7 +15,7 @@ use futures_util::{Stream, StreamExt, stream};
 use littleraft::Builder;
 use littleraft::membership::ReplicaId;
 use littleraft::raw::RawStateMachine;
-use littleraft::status::{Event, Status};
+use littleraft::status::{Event, State, Status};
 use parking_lot::Mutex;
 
 use super::clock::now;
@@ -76,7 +76,8 @@ impl Recorder {
     pub fn attach<M: RawStateMachine>(&self, builder: Builder<M>) -> Builder<M> {
         let (waker, wakeups) = sync_channel(1);
         let shared = Arc::clone(&self.0);
-        let status = builder.status_reader();
+        let replica = builder.weak_replica();
+        let status = move || Some(replica.upgrade()?.status());
         thread::spawn(move || {
             shared.sample_until_stopped(status, &wakeups);
             shared.reports.close();
@@ -126,17 +127,19 @@ impl Shared {
     fn sample_until_stopped(&self, status: impl Fn() -> Option<Status>, wakeups: &Receiver<()>) {
         let run = now_micros();
         let mut throughput = Throughput::default();
+        let mut latest = None;
         while wakeups.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Disconnected) {
             let Queued {
                 events,
                 syncs,
                 has_stopped,
             } = take(&mut *self.queued.lock());
-            let Some(status) = status() else { continue };
+            latest = status().or_else(|| latest.take().map(without_role));
+            let Some(status) = &latest else { continue };
             let figures = throughput.update(status.committed, syncs);
             let has_events = !events.is_empty();
             if has_events || self.reports.has_subscribers() {
-                let mut report = Report::new(run, &status, with_replica(events, status.id));
+                let mut report = Report::new(run, status, with_replica(events, status.id));
                 report.replica.figures = figures;
                 self.reports.publish(report, has_events);
             }
@@ -145,6 +148,14 @@ impl Shared {
             }
         }
     }
+}
+
+/// Adapts the latest status of a replica that is stopping because its last handle was dropped.
+fn without_role(mut status: Status) -> Status {
+    status.state = State::Follower;
+    status.leader = None;
+    status.followers.clear();
+    status
 }
 
 fn with_replica(mut events: Vec<PageEvent>, id: ReplicaId) -> Vec<PageEvent> {

@@ -96,7 +96,7 @@ fn stop_ends_leadership_with_its_reason() {
 fn cancelled_wait_does_not_keep_an_idle_replica_running() {
     let hosts = Hosts::new();
     let builder = hosts.idle(1);
-    let status = builder.status_reader();
+    let weak = builder.weak_replica();
     // `Hosts::start` would keep another handle.
     let replica = builder.start(Journal::default).unwrap();
     await_joining(&replica, &JoinError::Idle);
@@ -105,7 +105,5 @@ fn cancelled_wait_does_not_keep_an_idle_replica_running() {
     let handle = replica.clone();
     drop(replica.status_when(move |_| handle.is_repairing()));
     drop(replica);
-    until("the replica has stopped", || {
-        status().is_none_or(|status| status.stopped.is_some())
-    });
+    until("the last handle is dropped", || weak.upgrade().is_none());
 }
